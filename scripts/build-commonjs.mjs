@@ -66,7 +66,7 @@ async function bundle() {
     write: false,
     minifyWhitespace: true,
     bundle: true,
-    external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }),
+    external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependenciesMeta }),
     platform: 'node',
     format: 'cjs',
     target: 'node20.19',

@@ -22,7 +22,7 @@ const target = path.join(dist, 'lib')
 const {
   exports: entries,
   dependencies,
-  peerDependencies,
+  peerDependenciesMeta,
 } = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8'))
 
 /** Matches a reference to a script that runs in a worker thread or a child process. */
@@ -97,7 +97,7 @@ fs.rmSync(target, { recursive: true, force: true })
 const settings = {
   outdir: target,
   bundle: true,
-  external: Object.keys({ ...dependencies, ...peerDependencies }),
+  external: Object.keys({ ...dependencies, ...peerDependenciesMeta }),
   metafile: true,
   platform: 'node',
   format: 'esm',

@@ -27,8 +27,8 @@ const places = new Map(
   entries.map((name) => [name, /commonjs\/(.+)\.js$/.exec(whole.exports[name].require.default)[1]]),
 )
 const { jose: _onlyForNodes, ...peers } = {
-  ...whole.peerDependencies,
-  'lz4-napi': `^${whole.dependencies['lz4-napi']}`,
+  ...whole.peerDependenciesMeta,
+  'lz4-napi': { optional: true },
 }
 
 const settings = {
@@ -159,8 +159,7 @@ function manifest() {
       ...Object.fromEntries(entries.map((name) => [name, conditionsOf(whole.exports[name])])),
       './package.json': './package.json',
     },
-    peerDependencies: peers,
-    peerDependenciesMeta: Object.fromEntries(Object.keys(peers).map((name) => [name, { optional: true }])),
+    peerDependenciesMeta: peers,
   }
 }
 

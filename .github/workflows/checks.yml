@@ -56,10 +56,11 @@ jobs:
     timeout-minutes: 180
     strategy:
       fail-fast: false
-      # Each command draws its seeds itself, and prints the seed of a failure.
+      # Each command draws its seeds itself, and prints the seed of a failure. The suite guide installs the newest packages.
       matrix:
         command:
           - npm run simulate -- --seeds 1000
+          - .ci/run guide
           - npm run simulate -- --copies --seeds 200
           - npm run simulate -- --stores --seeds 200
           - npm run simulate -- --sites --seeds 200

@@ -256,6 +256,7 @@ export const SUITES: readonly Suite[] = [
     byName: true,
   },
   { name: 'image', minutes: 7, files: testsIn('test/services', 'image'), servers: ['podman'], byName: true },
+  { name: 'guide', minutes: 3, packages: ['guide'], byName: true },
   { name: 'vendure', minutes: 5, packages: ['vendure'], servers: ['postgres'], byName: true },
   {
     name: 'redis-applications',

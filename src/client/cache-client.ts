@@ -539,6 +539,14 @@ export function openLazyClient<V>(
 ): CacheClient<V> {
   const region = new RegionHandle(settings.region, settings.keyPrefix, settings.hashesLongKeys)
   const core = new ClientCore(ports, settings, onClose, keys)
+  const stopListening = core.status.on('disconnected', () => {
+    stopListening()
+    if (!core.router.hasTopology && core.status.state === 'disconnected')
+      core.status.warnOnce(
+        'lazy',
+        `ringcache has never connected, so nothing is cached: ${core.router.outageError.message}`,
+      )
+  })
   core.contactInBackground()
   return new CacheClient<V>(core, region)
 }

@@ -13,14 +13,18 @@ export function shareInternalClass(type: { readonly prototype: object }, name: s
   shareClass(type, `${RELEASE_VERSION} ${name}`)
 }
 
+export function isOtherVersion(cache: unknown): boolean {
+  if (typeof cache !== 'object' || cache === null || !('core' in cache && 'handle' in cache)) return false
+  return !(Symbol.for(`ringcache ${RELEASE_VERSION} CacheClient`) in cache)
+}
+
 /**
  * Refuses a client of another version. Other implementations of `Cache`, such as an application's wrapper, pass.
  * @param feature what needs the client, for the error message
  * @throws CacheError INVALID_ARGUMENT
  */
 export function refuseOtherVersion(cache: unknown, feature: string): void {
-  if (typeof cache !== 'object' || cache === null || !('core' in cache && 'handle' in cache)) return
-  if (Symbol.for(`ringcache ${RELEASE_VERSION} CacheClient`) in cache) return
+  if (!isOtherVersion(cache)) return
   throw invalidArgument(
     `${feature} has version ${RELEASE_VERSION}, but this cache comes from another version: install the same version of ringcache and ringcache-client`,
   )

@@ -61,6 +61,8 @@ export function ringcacheBus(options: RingcacheBusOptions): {
 export class RingcacheBus {
   readonly #source: CacheSource
   readonly #subscriptions = new Map<string, Subscription>()
+  /** The layers of each channel whose first subscription is still under way. */
+  readonly #unsubscribed = new Map<string, Layers>()
   readonly #reconnected: (() => void)[] = []
   #id = ''
   #closed = false
@@ -90,6 +92,7 @@ export class RingcacheBus {
    * @throws CacheError if a message may not have been sent, in which case BentoCache sends the change again
    */
   async publish(channel: string, payload: unknown): Promise<void> {
+    this.#unsubscribed.get(channel)?.saw(payload as Change)
     const cache = await this.#source.cache()
     const messages = splitChange(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
     await Promise.all(messages.map((message) => cache.publish(channel, message)))
@@ -101,7 +104,8 @@ export class RingcacheBus {
    */
   async subscribe(channel: string, handler: Handler): Promise<void> {
     const layers = new Layers(handler as (change: Change) => unknown)
-    while (!this.#closed) {
+    this.#unsubscribed.set(channel, layers)
+    for (let attempt = 0; !this.#closed; attempt++) {
       try {
         const cache = await this.#source.cache()
         const subscription = await cache.subscribe<Envelope>(
@@ -114,6 +118,9 @@ export class RingcacheBus {
         )
         if (this.#closed) await subscription.close()
         else this.#subscriptions.set(channel, subscription)
+        this.#unsubscribed.delete(channel)
+        // The layers may hold copies whose changes were announced before the subscription.
+        if (!this.#closed && (attempt > 0 || layers.hasSeenAny)) this.#missed(layers)
         return
       } catch (error) {
         this.#warn(error)
@@ -165,6 +172,10 @@ class Layers {
 
   constructor(handler: (change: Change) => unknown) {
     this.#handler = handler
+  }
+
+  get hasSeenAny(): boolean {
+    return this.#seen.size > 0
   }
 
   /** Passes a change from another process to BentoCache. */

@@ -3,7 +3,7 @@
  * the options of `connect`. With options, the integration opens its own cache on the first call.
  *
  * That cache connects lazily unless the options say otherwise. While no node answers, calls therefore fail within their
- * `timeout`, instead of each waiting for `connectTimeout`.
+ * `timeout`, instead of each waiting for `connectTimeout`. It also hashes long keys, because the libraries do not limit their length.
  */
 
 import { inSharedContext } from '../adapters/system/async-context.ts'
@@ -56,7 +56,7 @@ export class CacheSource {
   async #open(options: Exclude<CacheOrOptions, Cache>): Promise<Cache> {
     try {
       const { connect } = await import('../client/connect.ts')
-      const cache = await connect({ lazy: true, ...options })
+      const cache = await connect({ lazy: true, longKeys: 'hash', ...options })
       this.#onOpen(cache)
       return cache
     } catch (error) {
@@ -76,15 +76,6 @@ export function checkCacheOption(options: unknown, user: string): void {
   throw invalidArgument(
     `${user} needs the option cache, which is a cache or the options of connect, such as { cache: { nodes: ['127.0.0.1:7401'] } }`,
   )
-}
-
-/**
- * Makes `longKeys: 'hash'` the default, for libraries that do not limit the length of keys. Invalid arguments are
- * returned unchanged, so that CacheSource refuses them.
- */
-export function withLongKeys(from: CacheOrOptions): CacheOrOptions {
-  if (typeof from !== 'object' || from === null || 'then' in from || isCache(from)) return from
-  return { longKeys: 'hash', ...from }
 }
 
 export function isCache(from: CacheOrOptions): from is Cache {

@@ -11,7 +11,7 @@ import { systemClock } from '../adapters/system/clock.ts'
 import { parseSpanMs } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
-import { type CacheOrOptions, CacheSource, checkCacheOption, withLongKeys } from './cache-source.ts'
+import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey } from './key-checks.ts'
 import { clearUnder } from './key-range.ts'
 
@@ -56,7 +56,7 @@ export class RingcacheRateLimitStore {
         `${NAME} needs a prefix that no other limiter has, such as { prefix: 'limit:login:' }`,
       )
     this.prefix = options.prefix
-    this.#source = new CacheSource(withLongKeys(options.cache), NAME)
+    this.#source = new CacheSource(options.cache, NAME)
   }
 
   /** Sets the length of the window. The `rateLimit` function of express-rate-limit calls this method. */

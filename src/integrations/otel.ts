@@ -48,7 +48,9 @@ export interface Tracing {
 
 const SET_UP = ['serviceName', 'samplingRate', 'contextPropagation'] as const
 const API = '@opentelemetry/api'
-const SDK = '@opentelemetry/sdk-trace-node @opentelemetry/resources @opentelemetry/exporter-trace-otlp-http'
+/** The newest versions of these packages do not fit together. */
+const SDK =
+  '@opentelemetry/api@1.9 @opentelemetry/sdk-trace-node@2 @opentelemetry/resources@2 @opentelemetry/exporter-trace-otlp-http@0.223'
 
 /**
  * Starts tracing the calls of all clients in this process, including clients that are already connected. Call this
@@ -60,7 +62,7 @@ export async function startTracing(options: TracingOptions = {}): Promise<Tracin
   check(options)
   const { recordKeys = false } = options
   const setsUp = hasEndpoint(options)
-  const packages = setsUp ? `${API} ${SDK}` : API
+  const packages = setsUp ? SDK : API
   const api = await import('@opentelemetry/api').catch(missing(packages))
   const shutDown = setsUp ? await setUp(api, options) : undefined
   const spans = new Spans(api, api.trace.getTracer('ringcache'), recordKeys)

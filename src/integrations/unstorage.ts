@@ -19,7 +19,7 @@ import { parseTtlMs } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Timer } from '../kernel/scheduler.ts'
-import { type CacheOrOptions, CacheSource, checkCacheOption, isCache, withLongKeys } from './cache-source.ts'
+import { type CacheOrOptions, CacheSource, checkCacheOption, isCache } from './cache-source.ts'
 import { checkedKey } from './key-checks.ts'
 import { clearUnder, keysUnder } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
@@ -79,7 +79,7 @@ export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDrive
   const { base = 'unstorage', ttl: defaultTtl = '1d' } = options
   if (ttlOf(defaultTtl) === 'passed') throw wrongTtl(defaultTtl)
   const prefix = withColon(base)
-  const source = new IdleClosingSource(withLongKeys(options.cache))
+  const source = new IdleClosingSource(options.cache)
 
   const getItemRaw = (key: string): Promise<unknown> =>
     source.use(async (cache) => (await cache.get(prefix + checkedKey(key))) ?? null)

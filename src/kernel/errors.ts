@@ -165,7 +165,7 @@ export class CacheError extends Error {
   readonly failure: ConnectionFailure | undefined
 
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
-    super(message, details.cause === undefined ? undefined : { cause: details.cause })
+    super(withoutPasswords(message), details.cause === undefined ? undefined : { cause: details.cause })
     this.code = code
     this.node = details.node
     this.key = cut(details.key, KEY_SHOWN_MAX)
@@ -220,4 +220,11 @@ export function serializationError(message: string): CacheError {
 
 export function abortedError(signal: AbortSignal | undefined): CacheError {
   return new CacheError('ABORTED', 'the call was aborted before it finished', { cause: signal?.reason })
+}
+
+/** Hides the password of each URL in a message, because messages quote their input and end up in logs. */
+export function withoutPasswords(message: string): string {
+  if (typeof message !== 'string' || !message.includes('@')) return message
+  // Digits and a slash after the colon are a port, and an `@` then belongs to the path.
+  return message.replace(/(:\/\/[^\s:/[]{0,256}:)(?!\d{1,5}\/)\S{1,8192}@/g, '$1***@')
 }

@@ -29,8 +29,10 @@ import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import { specOf } from '../wire/operation-specs.ts'
 import {
+  AgainKind,
   FetchMode,
   Flag,
+  LOAD_ALONE_VERSION,
   NameKind,
   Opcode,
   type Operation,
@@ -246,19 +248,24 @@ export class Dispatcher {
    * Handles a FETCH of a key that another client is loading. The caller is told to ask again when that load ends, or at
    * once if the request cannot wait at this node.
    */
-  #awaitLoad({ partition }: Replica, hash: number, context: OperationContext, outcome: Outcome): void {
+  #awaitLoad(replica: Replica, hash: number, context: OperationContext, outcome: Outcome): void {
     const { op, requestId, results, timeoutMs, canWait } = context
-    const { fillLeases } = this.#ports.replicator
+    const { partition } = replica
+    const { fillLeases, reads } = this.#ports.replicator
     const isRefresh = op.mode === FetchMode.refresh
     const supportsTickets = op.clientVersion >= RECORD_VERSION
     const ticket =
       supportsTickets && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
-    const waits = canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh
+    const loadsAlone =
+      op.clientVersion >= LOAD_ALONE_VERSION &&
+      fillLeases.passed.hasFailedSince(partition, hash, ticket) &&
+      reads.hasLease(replica)
+    const waits = canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh && !loadsAlone
     const payload = this.#scratch
     payload.clear()
     if (supportsTickets) {
       payload.varint(ticket)
-      payload.uint8(waits ? 1 : 0)
+      payload.uint8(loadsAlone ? AgainKind.alone : waits ? AgainKind.waited : AgainKind.atOnce)
     }
     if (waits) {
       outcome.payload = payload.toBytes()
@@ -402,6 +409,7 @@ export class Dispatcher {
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const { fillLeases } = replicator
     if (op.leaseMs === 0 && op.flags & Flag.foundNothing) fillLeases.onLoadEnded(partition, hash, op, body)
+    if (op.leaseMs === 0 && op.flags & Flag.loadFailed) fillLeases.onLoadFailed(partition, hash, op.token)
     const heldLease =
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)

@@ -440,8 +440,11 @@ function matchesWatch(
   kind: number,
 ): boolean {
   if (kind === ChangeKind.cleared) {
-    // A cleared prefix is not compared with the pattern, because a needless report is better than a missed change.
-    if (pattern !== undefined) return true
+    // Only the literal start of a pattern is compared, because a needless report is better than a missed change.
+    if (pattern !== undefined) {
+      const wildcard = name.findIndex((byte) => '*?[\\'.includes(String.fromCharCode(byte)))
+      return startsWith(name, bytes, start, Math.min(end, start + (wildcard < 0 ? name.length : wildcard)))
+    }
     return end - start <= name.length && startsWith(name, bytes, start, end)
   }
   if (pattern !== undefined) return pattern.matches(bytes, start, end)

@@ -22,6 +22,8 @@ const realTimeout: typeof setTimeout = setTimeout
  * test timeout of Jest and Vitest.
  */
 const DOUBT_MS = 3000
+/** A server that only listens holds the simulation back for this long, in which a request can begin to connect. */
+const LISTENER_MS = 20
 
 export class RealIo {
   readonly #virtualClock: Clock
@@ -46,8 +48,15 @@ export class RealIo {
    */
   isAwaited(): boolean {
     this.#decide()
-    for (const [call, { sinceMs, countBefore }] of this.#real)
-      if (this.#waitedMs - sinceMs >= DOUBT_MS && resources().length <= countBefore) this.#real.delete(call)
+    for (const [call, { sinceMs, countBefore }] of this.#real) {
+      const waitedMs = this.#waitedMs - sinceMs
+      const isOnlyListening =
+        countBefore === Number.POSITIVE_INFINITY &&
+        waitedMs >= LISTENER_MS &&
+        !resources().some((kind) => /^(TCPSocket|Connect|GetAddrInfo)/.test(kind))
+      if (isOnlyListening || (waitedMs >= DOUBT_MS && resources().length <= countBefore))
+        this.#real.delete(call)
+    }
     return this.#real.size > 0
   }
 
@@ -82,7 +91,7 @@ export class RealIo {
   }
 
   /**
-   * Assumes for up to `DOUBT_MS` that `request` waits for the network, if the process has a TCP server or connection.
+   * Assumes for up to `DOUBT_MS` that `request` waits for the network, if the process has a TCP connection, or soon gets one.
    * The request has already begun, so the resources that it has added are unknown.
    */
   watchRequest(request: Promise<unknown>): void {

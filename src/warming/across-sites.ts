@@ -6,6 +6,7 @@
 
 import type { Cache } from '../client/cache.ts'
 import { CacheClient } from '../client/cache-client.ts'
+import { refuseOtherVersion } from '../client/other-package.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import type { Synchronizer } from '../sites/synchronizer-types.ts'
@@ -113,6 +114,7 @@ export function acrossSites(
  * client's methods expect keys without it.
  */
 async function hottest(cache: Cache, finder: HotKeyFinder): Promise<Set<string>> {
+  refuseOtherVersion(cache, 'warming by hot keys')
   const prefix = cache instanceof CacheClient ? cache.handle.prefix : ''
   const found = await finder.getHotKeys({ region: cache.regionName, limit: HOT_KEYS_MAX })
   const usable = found.filter(({ key, hidden }) => !hidden && key.startsWith(prefix) && key !== prefix)

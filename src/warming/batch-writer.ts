@@ -21,6 +21,7 @@ import {
   type LoaderOfMany,
 } from '../client/loading/load-options.ts'
 import { parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
+import { isOtherVersion } from '../client/other-package.ts'
 import { CacheError, type ErrorCode, invalidArgument, quoteKey, toCacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { uniform } from '../kernel/random.ts'
@@ -223,7 +224,9 @@ export class BatchWriter<T> {
     const fresh = this.#plan.options.refresh === true
     // `returnEarly` is turned off regardless of the region's options, so that a key is counted only after it has really
     // been stored.
-    return { fresh, returnEarly: false, cacheTimeout: CACHE_TIMEOUT_MS, fallback: FailedLoad }
+    const options = { fresh, returnEarly: false, cacheTimeout: CACHE_TIMEOUT_MS }
+    // A client of another version does not know this class, so the failure of one key fails its whole batch.
+    return isOtherVersion(this.#services.cache) ? options : { ...options, fallback: FailedLoad }
   }
 
   /**

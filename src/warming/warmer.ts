@@ -8,7 +8,6 @@ import { systemRandom } from '../adapters/system/random.ts'
 import { backgroundScheduler, systemScheduler } from '../adapters/system/scheduler.ts'
 import type { Cache } from '../client/cache.ts'
 import type { ChannelPattern } from '../client/messages/messaging-calls.ts'
-import { refuseOtherVersion } from '../client/other-package.ts'
 import { parseSchedule, SCHEDULE_ALLOWED } from '../jobs/schedule.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, quoteKey } from '../kernel/errors.ts'
@@ -85,7 +84,6 @@ export class Warmer<V = unknown> implements AsyncDisposable {
   constructor(cache: Cache<V>, options: WarmerOptions = {}) {
     if (typeof cache?.getOrSetMany !== 'function')
       throw invalidArgument('a warmer needs a cache: new Warmer(await connect(…))')
-    refuseOtherVersion(cache, 'Warmer')
     refuseUnknown(options, ['onError', 'stateRegion', 'host'], 'Warmer')
     const { onError = warn, stateRegion = 'default', host } = options ?? {}
     checkType(onError, 'onError', 'function')

@@ -262,6 +262,8 @@ export const Flag = {
   allowStale: 0x20,
   /** Set when a load lease is released because the loader found no value (protocol version 10). */
   foundNothing: 0x20,
+  /** Set when a load lease is released without a result that other processes may use (protocol version 12). */
+  loadFailed: 0x02,
   /**
    * The subscribe operation includes a weight, which is the number of subscribers that it represents (protocol version
    * 10).
@@ -294,6 +296,10 @@ export const FetchMode = {
   /** Grants the lease if nobody has it, and never waits. */
   refresh: 2,
 } as const
+/** The last byte of an AGAIN. With `alone`, the client may load without the lease (R54). */
+export const AgainKind = { atOnce: 0, waited: 1, alone: 2 } as const
+/** The first protocol version with `AgainKind.alone`. */
+export const LOAD_ALONE_VERSION = 12
 /** Whether the name in a subscription is an exact channel name or a pattern. */
 export const NameKind = { channel: 0, pattern: 1 } as const
 /** The wire codes of the rate-limiting algorithms (docs/guide/locks-messages-rate-limits.md). */

@@ -86,10 +86,13 @@ describe('a backup folder', () => {
     })
   })
 
-  it.skipIf(process.getuid?.() === 0)('reports PERMISSION_DENIED if it is not writable', async () => {
-    chmodSync(folder, 0o500)
-    await expect(open()).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
-  })
+  it.skipIf(process.getuid?.() === 0 || process.platform === 'win32')(
+    'reports PERMISSION_DENIED if it is not writable',
+    async () => {
+      chmodSync(folder, 0o500)
+      await expect(open()).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
+    },
+  )
 
   it('reports a full disk, and keeps its existing objects', async ({ skip }) => {
     const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', folder])

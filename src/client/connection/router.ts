@@ -46,6 +46,7 @@ export interface RouterListener {
 
 /** A former primary may still owe messages and the answers to them. It is given up when it is this late. */
 const GRACE_MS = 1000
+const OWN_STALL_MS = 100
 
 export class Router {
   /** Set once the client has published or subscribed. */
@@ -102,6 +103,11 @@ export class Router {
 
   get hasTopology(): boolean {
     return this.#view.hasTopology
+  }
+
+  /** Why no node serves this client. */
+  get outageError(): CacheError {
+    return this.#reachability.error
   }
 
   /** One link per node of the cluster, in the topology's order. */
@@ -232,7 +238,16 @@ export class Router {
     if (isTransient(error) && !this.#view.isClosed && this.#retryLater(call, slot, error, stage)) return
     const busyKeyError =
       error.code === 'TIMEOUT' && pending !== undefined ? this.order.explainTimeout(pending) : undefined
-    this.#reject(call, slot, finalError(call, slot, busyKeyError ?? error, stage))
+    this.#reject(call, slot, finalError(call, slot, busyKeyError ?? this.#withOwnStall(call, error), stage))
+  }
+
+  /** A timeout that is noticed long after its deadline shows that this process was busy, whatever the node did. */
+  #withOwnStall(call: Call, error: CacheError): CacheError {
+    const { code, message, node } = error
+    const lateMs = code === 'TIMEOUT' ? Math.round(this.#options.clock.nowMs() - call.deadlineMs) : 0
+    if (lateMs < OWN_STALL_MS || node === undefined) return error
+    const text = `the event loop of this process was blocked until ${lateMs} ms after the deadline, which may be the only reason why ${message}: look for long computations in the application`
+    return new CacheError(code, text, { node, cause: error })
   }
 
   /** Tells all links that the client's authentication token has changed, or that it no longer has a valid one. */

@@ -9,6 +9,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import {
+  AgainKind,
   Codec,
   type FetchMode,
   Flag,
@@ -50,6 +51,8 @@ export interface FetchResult {
   readonly ticket?: number
   /** If `kind` is 'again', whether the node reported that it held the request before answering. */
   readonly hasWaited?: boolean
+  /** If `kind` is 'again', whether the call has waited for two loads in vain, and may load without the lease (R54). */
+  readonly mayLoadAlone?: boolean
   /** The fresh entry, or a stale entry that may be used until the load ends. */
   readonly entry: Entry<unknown> | undefined
   /** Identifies the lease to load the entry, or is 0 if no lease was granted. */
@@ -147,7 +150,7 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
     this.#nearRead?.onAnswer(link, requestId)
     switch (status) {
       case Status.again:
-        if (link.protocolVersion >= RECORD_VERSION) this.#resolveAskAgain(r.varint(), r.uint8() === 1)
+        if (link.protocolVersion >= RECORD_VERSION) this.#resolveAskAgain(r.varint(), r.uint8())
         else this.#resolveAskAgain(0)
         return
       case Status.passed:
@@ -215,13 +218,14 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
     else super.reject(slot, error)
   }
 
-  #resolveAskAgain(ticket: number, hasWaited = false): void {
+  #resolveAskAgain(ticket: number, again: number = AgainKind.atOnce): void {
     this.resolve({
       kind: 'again',
       entry: undefined,
       token: 0,
       ticket,
-      hasWaited,
+      hasWaited: again === AgainKind.waited,
+      mayLoadAlone: again === AgainKind.alone,
       isSuperseded: this.pending?.isOvertaken === true,
     })
   }

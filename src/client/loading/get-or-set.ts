@@ -226,8 +226,15 @@ export class GetOrSet {
         // Stop forcing a reload, because another caller may have replaced the value that could not be decoded.
         mode = modeOf(call)
         ticket = answer.ticket ?? 0
+        const localLoad = this.#busyKeys.loadsOf(key)?.get(call.region, key)
         const end = await this.#joinLocalLoad(miss, waitDeadlineMs, callDeadlineMs)
         if (end !== undefined) return this.#resultForCaller(call, end, undefined)
+        if (answer.mayLoadAlone === true) {
+          // Another call of this process may just have begun a load, which this one can join.
+          if (this.#busyKeys.loadsOf(key)?.get(call.region, key) !== localLoad) continue
+          // The answer has no token, so nothing is stored.
+          return this.#loadWithLease(miss, answer, request, callDeadlineMs, false)
+        }
         const nowMs = clock.monotonicMs()
         // The node may hold the next request for half of its timeout, which would exceed the call's limit.
         if (waitDeadlineMs - nowMs < this.#clusterWaitMs(call) / 2)

@@ -4,7 +4,14 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { Flag, Opcode, RECORD_VERSION, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import {
+  Flag,
+  LOAD_ALONE_VERSION,
+  Opcode,
+  RECORD_VERSION,
+  writeOperationStart,
+  writeTarget,
+} from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
@@ -12,8 +19,11 @@ import { REWRITE_VERSION, requireOpcodeSupport } from '../calls/protocol-version
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
-/** `found-nothing` ends the lease, and tells the calls waiting in other processes that no value exists (R159). */
-export type LeaseStep = 'renew' | 'end' | 'found-nothing'
+/**
+ * All steps but `renew` end the lease. `found-nothing` tells the calls waiting in other processes that no value exists
+ * (R159), and `failed` that this load has no result for them (R54).
+ */
+export type LeaseStep = 'renew' | 'end' | 'found-nothing' | 'failed'
 
 export class LeaseCall extends PrimaryCall<boolean> implements Call {
   readonly isWrite = false
@@ -54,7 +64,14 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
     const tags = link.protocolVersion >= REWRITE_VERSION ? this.#tags : undefined
     const foundNothingFlag =
       this.#step === 'found-nothing' && link.streamVersion >= RECORD_VERSION ? Flag.foundNothing : 0
-    writeOperationStart(w, Opcode.lease, foundNothingFlag | (tags === undefined ? 0 : Flag.tags), 0)
+    const failedFlag =
+      this.#step === 'failed' && link.streamVersion >= LOAD_ALONE_VERSION ? Flag.loadFailed : 0
+    writeOperationStart(
+      w,
+      Opcode.lease,
+      foundNothingFlag | failedFlag | (tags === undefined ? 0 : Flag.tags),
+      0,
+    )
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     w.varint(this.#token)
     w.varint(this.#step === 'renew' ? 1 : 0)

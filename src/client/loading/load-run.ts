@@ -155,11 +155,13 @@ export class LoadRun {
       this.#outcome = end
       const isStorable =
         !this.#isSkipped && (value !== undefined || settings.options.negativeTtl !== undefined)
+      let isShared = isStorable
       if (isSuperseded === true) {
         if (isStorable) this.#shareWithoutStoring(value)
       } else if (isStorable && token > 0) {
         const reason = await this.#store(value, loadMs)
         if (reason === undefined) return end
+        isShared = reason.reason !== 'refused'
         reportNotStored({ region: region.name, key, ...reason })
       } else if (value === undefined && !this.#isSkipped) {
         core.near?.of(region).forget(key)
@@ -170,14 +172,14 @@ export class LoadRun {
       const copy = end.copy ?? this.#makeCopier(end.value)
       // With `accessControl`, an empty result is not passed to other processes, because their roles may see a value.
       const isAbsent = value === undefined && !this.#isSkipped && !this.#hasAccessControl()
-      const released = this.#release(isAbsent ? 'found-nothing' : 'end')
+      const released = this.#release(isAbsent ? 'found-nothing' : isShared ? 'end' : 'failed')
       this.#tryReturnEarly(released, 0)
       // Waiting callers get this outcome too. Otherwise each would run the loader again, since nothing was stored.
       return { ...end, copy, confirmedUpToRequest: await released }
     } catch (error) {
       const isAborted = !this.#hasTimedOut && isCallersAbort(error, settings.options.signal)
       if (isAdmitted && !isAborted) breaker?.recordFailure(error)
-      const confirmedUpToRequest = await this.#release('end')
+      const confirmedUpToRequest = await this.#release('failed')
       return {
         ...failureOutcome(error),
         isAborted,

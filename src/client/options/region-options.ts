@@ -36,13 +36,7 @@ const VERSION_PATTERN = /^v(0|[1-9]\d{0,8})$/
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
 export function checkRegionOptions(name: string, options: RegionOptions & Partial<StoreOptions>): void {
   checkType(name, 'the name of a region', 'string')
-  if (
-    typeof options !== 'object' ||
-    options === null ||
-    Symbol.iterator in options ||
-    options instanceof Date ||
-    isStandardSchema(options)
-  )
+  if (typeof options !== 'object' || options === null || isStandardSchema(options))
     throw invalidArgument("the options of a region are an object: region('users', { schema })")
   refuseUnknown(options, [...REGION_OPTIONS, ...STORE_OPTIONS], 'region')
   const { schema, serializer, version, migrate } = options

@@ -247,7 +247,7 @@ export class Applier {
         effect.kind === EffectKind.clear
           ? engine.clears.removeImmediately(partition, regionId, prefix)
           : engine.clears.begin(partition, { regionId, prefix, sequence })
-      this.#fillLeases?.onRegionCleared(partition, regionId)
+      this.#fillLeases?.onRegionCleared(partition, regionId, prefix)
       this.#tracker?.onRegionCleared(partition, regionId)
       return
     }

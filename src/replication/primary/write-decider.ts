@@ -322,7 +322,11 @@ export class WriteDecider {
     const { engine, applier, fillLeases, clearSteps } = this.#parts
     const isForOtherSitesOnly = (op.flags & Flag.elsewhere) !== 0 && op.clientVersion >= SITES_VERSION
     if (engine.entries(replica.partition) === 0 && !this.#log.notes.sends(op.regionId)) {
-      fillLeases.onRegionCleared(replica.partition, op.regionId)
+      fillLeases.onRegionCleared(
+        replica.partition,
+        op.regionId,
+        body.subarray(op.patternStart, op.patternEnd),
+      )
       outcome.markReadOnlyAt(replica.lastSequence)
       return
     }

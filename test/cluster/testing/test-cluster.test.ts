@@ -155,6 +155,16 @@ describe('a real HTTP request to an application on a test cluster', () => {
     return { cluster, cache, visit: () => fetch(url).then((response) => response.text()) }
   }
 
+  it('is not assumed while the server only listens', async () => {
+    const { cluster } = await serving()
+    const waits = vi.spyOn(cluster.time.realIo, 'wait')
+    // Other tests of this process may have left connections open.
+    const resources = vi.spyOn(process, 'getActiveResourcesInfo').mockReturnValue(['TCPServerWrap'])
+    onTestFinished(() => resources.mockRestore())
+    await cluster.run(new Promise<void>((resolve) => cluster.time.after(5000, resolve)))
+    expect(waits.mock.calls.reduce((sum, [ms]) => sum + ms, 0)).toBeLessThan(100)
+  })
+
   it('settles in run, also on a reused connection and across a failover', async () => {
     const { cluster, visit } = await serving()
     expect(await cluster.run(visit())).toBe('1')

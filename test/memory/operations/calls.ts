@@ -183,7 +183,7 @@ export const CALLS: Operations = {
 
   async largeMessages({ cluster, cache, values, refusals }) {
     const channels = ['files:0', 'files:1', 'files:2', 'files:3']
-    const stalled = channels.map((channel) => cluster.launch(`subscribe ${channel}`))
+    const stalled = channels.map((channel) => cluster.launch(`message tail ${channel}`))
     const empty = new Uint8Array(0)
     for (const channel of channels) await until(async () => (await cache.publish(channel, empty)) === 1)
     for (const { child } of stalled) child.kill('SIGSTOP')

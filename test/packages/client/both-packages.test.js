@@ -37,7 +37,7 @@ test('the functions of ringcache-client accept an embedded cache', async (t) => 
   assert.equal(client.clientMetrics(cache).regions.default.calls, 1)
 })
 
-test('a cache of another version is refused with advice', async (t) => {
+test('a cache of another version can be warmed, and is refused with advice where its internals are needed', async (t) => {
   fs.cpSync('node_modules/ringcache-client', 'other-version', { recursive: true })
   for (const name of fs.readdirSync('other-version/dist/lib')) {
     const file = path.join('other-version/dist/lib', name)
@@ -45,11 +45,15 @@ test('a cache of another version is refused with advice', async (t) => {
     fs.writeFileSync(file, text.replace(/(?<=RELEASE_VERSION = ")[\d.]+/, '99.0.0'))
   }
   const other = await import('./other-version/dist/lib/index.js')
-  const cache = await other.connect({ nodes: ['127.0.0.1:21894'], lazy: true })
+  const config = { nodes: [{ id: 'node1', address: '127.0.0.1:21894', dataDir: 'none' }], log: { level: 'error' } }
+  const node = await CacheNode.start({ config, nodeId: 'node1' })
+  t.after(() => node.close())
+  const cache = await other.connect({ nodes: ['127.0.0.1:21894'], connectTimeout: '60s', timeout: '30s' })
   t.after(() => cache.close())
   const advice = { code: 'INVALID_ARGUMENT', message: /install the same version/ }
   assert.throws(() => whole.clientMetrics(cache), advice)
-  assert.throws(() => new Warmer(cache), advice)
+  await new Warmer(cache).warm(['a'], { load: (keys) => keys, ttl: '1m' })
+  assert.equal(await cache.get('a'), 'a')
   await assert.rejects(cache.get(''), whole.CacheError)
 })
 

@@ -519,7 +519,10 @@ describe('loading a configuration file', () => {
       'nodes: [{ id: a, address: "127.0.0.1:1" }, { id: b, address: "127.0.0.1:2", dataDir: /var/b }]',
     )
     const config = await loadClusterConfig(file)
-    expect(config.nodes.map(({ dataDir }) => dataDir)).toEqual([join(folder, 'data/a'), '/var/b'])
+    expect(config.nodes.map(({ dataDir }) => dataDir)).toEqual([
+      join(folder, 'data/a'),
+      resolve(folder, '/var/b'),
+    ])
   })
 
   it('reports the absolute path of a file that cannot be read', async () => {

@@ -7,6 +7,10 @@ export function transferCallerOf(stream: ServerHttp2Stream): TransferCaller {
   return {
     connection: stream.session ?? stream,
     isAwaited: () => awaitsCaller(stream),
+    movedBytes: () => {
+      const socket = stream.session?.destroyed === false ? stream.session.socket : undefined
+      return (socket?.bytesRead ?? 0) + (socket?.bytesWritten ?? 0)
+    },
     cancel: () => reset(stream),
   }
 }

@@ -175,9 +175,20 @@ export class FillLeases {
    */
   onLoadEnded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
     if (!this.passed.offer(partition, hash, op, body, large)) return
+    this.#wakeWaiters(partition, hash, op.token)
+  }
+
+  /** Lets the callers that have now waited for two loads in vain load by themselves (R54). */
+  onLoadFailed(partition: number, hash: number, token: number): void {
+    this.passed.recordFailure(partition, hash, token)
+    this.#wakeWaiters(partition, hash, token)
+  }
+
+  /** Wakes the callers that were waiting already when the lease with this token was granted. */
+  #wakeWaiters(partition: number, hash: number, token: number): void {
     const waiters = this.#leases.get(partition)?.get(hash)?.waiters
     for (const [outcome, ticket] of waiters ?? []) {
-      if (!isGrantedAfter(op.token, ticket)) continue
+      if (!isGrantedAfter(token, ticket)) continue
       waiters?.delete(outcome)
       outcome.complete()
     }
@@ -272,11 +283,13 @@ export class FillLeases {
     if (lease !== undefined) this.#end(partition, hash, lease)
   }
 
-  /** Ends the leases of a region that was cleared. */
-  onRegionCleared(partition: number, regionId: number): void {
+  /** Ends the leases of a region that was cleared, or only those of the keys with a prefix. */
+  onRegionCleared(partition: number, regionId: number, prefix: Uint8Array = new Uint8Array(0)): void {
     const leases = this.#leases.get(partition)
     if (leases === undefined || !this.#endsOnWrite) return
-    for (const [hash, lease] of leases) if (lease.regionId === regionId) this.#end(partition, hash, lease)
+    for (const [hash, lease] of leases)
+      if (lease.regionId === regionId && prefix.every((byte, i) => lease.key[i] === byte))
+        this.#end(partition, hash, lease)
   }
 
   onTagInvalidated(partition: number, regionId: number, tag: Uint8Array): void {

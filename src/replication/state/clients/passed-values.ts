@@ -46,6 +46,8 @@ interface AwaitedKey {
   /** The lowest ticket of the waiting callers. */
   ticket: number
   untilMs: number
+  /** The token of the newest load that has failed, or 0. */
+  failedToken: number
   loadResult: SharedLoadResult | undefined
 }
 
@@ -80,7 +82,7 @@ export class PassedValues {
       if (!isGrantedAfter(ticket, awaitedKey.ticket)) awaitedKey.ticket = ticket
       awaitedKey.untilMs = Math.max(awaitedKey.untilMs, untilMs)
     } else if (this.#keys.size < KEYS_MAX) {
-      this.#keys.set(idOf(partition, hash), { ticket, untilMs, loadResult: undefined })
+      this.#keys.set(idOf(partition, hash), { ticket, untilMs, failedToken: 0, loadResult: undefined })
     }
   }
 
@@ -119,6 +121,17 @@ export class PassedValues {
     const isSameKey =
       loadResult.regionId === op.regionId && loadResult.key.equals(body.subarray(op.keyStart, op.keyEnd))
     return isSameKey && isReadableBy(loadResult, op.roles) ? loadResult : undefined
+  }
+
+  recordFailure(partition: number, hash: number, token: number): void {
+    const awaitedKey = this.#keys.get(idOf(partition, hash))
+    if (awaitedKey !== undefined && !isGrantedAfter(awaitedKey.failedToken, token))
+      awaitedKey.failedToken = token
+  }
+
+  /** Whether a load has failed that began after the one for which this ticket was issued. */
+  hasFailedSince(partition: number, hash: number, ticket: number): boolean {
+    return isGrantedAfter(this.#keys.get(idOf(partition, hash))?.failedToken ?? 0, ticket)
   }
 
   /** Forgets the keys for which nobody waits any more. @returns whether any is left */

@@ -53,14 +53,17 @@ describe('LevelSnapshotStore', () => {
     })
   })
 
-  it.skipIf(process.getuid?.() === 0)('reports that the folder is read-only', async () => {
-    chmodSync(folder, 0o500)
-    await expect(LevelSnapshotStore.open(folder)).rejects.toMatchObject({
-      code: 'CONFIGURATION',
-      message: expect.stringContaining("can't be written"),
-    })
-    chmodSync(folder, 0o700)
-  })
+  it.skipIf(process.getuid?.() === 0 || process.platform === 'win32')(
+    'reports that the folder is read-only',
+    async () => {
+      chmodSync(folder, 0o500)
+      await expect(LevelSnapshotStore.open(folder)).rejects.toMatchObject({
+        code: 'CONFIGURATION',
+        message: expect.stringContaining("can't be written"),
+      })
+      chmodSync(folder, 0o700)
+    },
+  )
 
   it('reports a damaged database, and advises moving it away', async () => {
     const store = await LevelSnapshotStore.open(folder)

@@ -48,14 +48,17 @@ describe('LevelStore', () => {
     })
   })
 
-  it.skipIf(process.getuid?.() === 0)('reports that the folder is read-only', async () => {
-    chmodSync(folder, 0o500)
-    await expect(LevelStore.open(folder)).rejects.toMatchObject({
-      code: 'CONFIGURATION',
-      message: expect.stringContaining("can't be written"),
-    })
-    chmodSync(folder, 0o700)
-  })
+  it.skipIf(process.getuid?.() === 0 || process.platform === 'win32')(
+    'reports that the folder is read-only',
+    async () => {
+      chmodSync(folder, 0o500)
+      await expect(LevelStore.open(folder)).rejects.toMatchObject({
+        code: 'CONFIGURATION',
+        message: expect.stringContaining("can't be written"),
+      })
+      chmodSync(folder, 0o700)
+    },
+  )
 
   it('reports a damaged database', async () => {
     const store = await LevelStore.open(folder)
