@@ -4,6 +4,7 @@
  */
 
 import { Command as BaseCommand, Help, type Option } from 'commander'
+import { withoutPasswords } from '../kernel/errors.ts'
 import { escapeExceptNewlines } from '../kernel/text/one-line.ts'
 
 /** The help heading for the options that are shared by all commands that connect to a cluster. */
@@ -20,7 +21,9 @@ export class Command extends BaseCommand {
     this.helpOption('-h, --help', 'show this help')
     this.addHelpText('after', () => ['\nExamples:', ...this.examples].join('\n  '))
     // Escape control characters in usage errors, because these errors quote the user's arguments.
-    this.configureOutput({ writeErr: (text) => process.stderr.write(escapeExceptNewlines(text)) })
+    this.configureOutput({
+      writeErr: (text) => process.stderr.write(escapeExceptNewlines(withoutPasswords(text))),
+    })
   }
 
   /** The command's name including its parent commands, such as `ringcache region create`. */

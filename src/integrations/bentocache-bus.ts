@@ -92,7 +92,7 @@ export class RingcacheBus {
    * @throws CacheError if a message may not have been sent, in which case BentoCache sends the change again
    */
   async publish(channel: string, payload: unknown): Promise<void> {
-    this.#unsubscribed.get(channel)?.saw(payload as Change)
+    this.#unsubscribed.get(channel)?.sawEarly(payload as Change)
     const cache = await this.#source.cache()
     const messages = splitChange(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
     await Promise.all(messages.map((message) => cache.publish(channel, message)))
@@ -120,7 +120,7 @@ export class RingcacheBus {
         else this.#subscriptions.set(channel, subscription)
         this.#unsubscribed.delete(channel)
         // The layers may hold copies whose changes were announced before the subscription.
-        if (!this.#closed && (attempt > 0 || layers.hasSeenAny)) this.#missed(layers)
+        if (!this.#closed && (attempt > 0 || layers.hasEarlyCopies)) this.#missed(layers)
         return
       } catch (error) {
         this.#warn(error)
@@ -162,6 +162,7 @@ export class RingcacheBus {
  * change, so that it can empty those namespaces if bus messages are lost.
  */
 class Layers {
+  hasEarlyCopies = false
   readonly #handler: (change: Change) => unknown
   /**
    * Records for each namespace how many message losses (`#gaps`) had occurred when the namespace was last up to date.
@@ -174,8 +175,10 @@ class Layers {
     this.#handler = handler
   }
 
-  get hasSeenAny(): boolean {
-    return this.#seen.size > 0
+  /** Notes a change that this process has made without being subscribed. */
+  sawEarly(change: Change): void {
+    this.hasEarlyCopies = true
+    this.saw(change)
   }
 
   /** Passes a change from another process to BentoCache. */

@@ -4,6 +4,7 @@
 
 import { Option } from 'commander'
 import type { SilentNode } from '../../admin/every-node.ts'
+import { withoutPasswords } from '../../kernel/errors.ts'
 import { escapeExceptNewlines } from '../../kernel/text/one-line.ts'
 import type { ProgressMessage } from '../../wire/services/admin.ts'
 import { EXIT } from '../exit-codes.ts'
@@ -24,7 +25,7 @@ export function print(options: OutputOptions, answer: object, text: () => string
 
 /** Prints progress, a warning or an error to stderr, so that stdout carries only the command's result. */
 export function report(text: string): void {
-  console.error(escapeExceptNewlines(text))
+  console.error(escapeExceptNewlines(withoutPasswords(text)))
 }
 
 export function printDeleted(

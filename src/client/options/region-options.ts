@@ -36,7 +36,14 @@ const VERSION_PATTERN = /^v(0|[1-9]\d{0,8})$/
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
 export function checkRegionOptions(name: string, options: RegionOptions & Partial<StoreOptions>): void {
   checkType(name, 'the name of a region', 'string')
-  if (typeof options !== 'object' || options === null || isStandardSchema(options))
+  if (
+    typeof options !== 'object' ||
+    options === null ||
+    // Options inside a collection would be ignored, but an empty one stands for no options.
+    (Symbol.iterator in options && !(options as Iterable<unknown>)[Symbol.iterator]().next().done) ||
+    options instanceof Date ||
+    isStandardSchema(options)
+  )
     throw invalidArgument("the options of a region are an object: region('users', { schema })")
   refuseUnknown(options, [...REGION_OPTIONS, ...STORE_OPTIONS], 'region')
   const { schema, serializer, version, migrate } = options
