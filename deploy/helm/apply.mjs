@@ -5,7 +5,8 @@
  * 2. It applies the edits of rules and regions. The cluster stores these, so a restart alone would not update them.
  * 3. It decommissions the nodes whose pods are about to be removed.
  *
- * The job finds the changes by comparing with the installed ConfigMap, so a retry finds the same changes. It uses only
+ * The job finds the changes by comparing with the installed ConfigMap, and with the rules that the cluster has recorded
+ * as applied. So it makes up for an earlier job that was cut off, or that Helm gave up on. It uses only
  * commands, because it also has to work with the images of earlier releases.
  */
 
@@ -31,6 +32,10 @@ const unknownVariables = variables.filter((name) => !(name in process.env))
 
 function fail(message) {
   console.error(`error: ${message.trim()}`)
+  if (installed !== undefined)
+    console.error(
+      'If `helm status` now says pending-rollback, run `helm rollback` with the revision that `helm history` shows as deployed.',
+    )
   process.exit(1)
 }
 
@@ -112,10 +117,51 @@ function checkRemovals(nodes) {
   }
 }
 
+/** Entries move before any pod restarts, so they have to fit into the memory that the nodes have now. */
+function checkRoom(nodes) {
+  if (nodes.length === 0) return
+  const { families = [] } = JSON.parse(
+    ringcache(['metrics', 'show', '--output', 'json', '--timeout', '30s']).stdout || '{}',
+  )
+  const samples = families.find(({ name }) => name === 'ringcache_entry_memory_bytes')?.samples ?? []
+  const sumOf = (isWanted) =>
+    samples.reduce((sum, { labels, value }) => sum + (isWanted(labels) ? value : 0), 0)
+  const heldBytes = sumOf(({ kind }) => kind === 'held')
+  const roomBytes = sumOf(({ kind, node }) => kind === 'room' && nodes.every(({ nodeId }) => nodeId !== node))
+  // Nodes before 1.4 do not tell their room, so their entries may not fit.
+  if (samples.length > 0 && heldBytes <= roomBytes) return
+  const cause = `the entries ${samples.length > 0 ? 'do' : 'may'} not fit into the memory that ${replicas} nodes have now`
+  const memoryMiB = (text) => Number(/^memory:\n(?: .*\n)*? {2}limit: (\d+)mb/m.exec(text)?.[1])
+  if (memoryMiB(wanted) > memoryMiB(installed))
+    fail(`${cause}, so nothing was changed. First raise the memory, and lower replicas in a second upgrade`)
+  console.log(`warning: ${cause}, and those that do not will be evicted`)
+}
+
+/** An earlier job may have decommissioned a node whose pod is still there. */
+function reportLeftPods() {
+  const { status, stdout } = ringcache(['node', 'list', '--output', 'json'])
+  if (status !== 0) return
+  const members = JSON.parse(stdout).map(({ nodeId }) => nodeId)
+  for (const id of Array.from({ length: replicas }, (_, i) => `${release}-${i}`))
+    if (installed.includes(`id: ${id}\n`) && !members.includes(id))
+      console.log(
+        `warning: ${id} is no member of the cluster. If it was decommissioned, it stays unready until you run \`kubectl delete pod ${id}\``,
+      )
+}
+
 function applyEdits() {
   const stored = (text) => text.match(/^(access|groups|regions|replication):.*\n([ -].*\n)*/gm)?.join('')
-  if (stored(installed) === stored(wanted)) return
-  const { status, stdout, stderr } = ringcache(['cluster', 'apply', '--since', INSTALLED, '--timeout', '20s'])
+  const words = ['cluster', 'apply', '--since', INSTALLED, '--timeout', '20s']
+  let result = ringcache([...words, '--recorded'])
+  if (result.status !== 0 && !/unknown (command|option)/.test(result.stderr)) {
+    // Only the edits of this release can stop it. The plain command succeeds without the cluster if there are none.
+    console.log(
+      `warning: the rules were not compared with those that the cluster has applied: ${result.stderr.trim()}`,
+    )
+  }
+  if (result.status !== 0 && stored(installed) === stored(wanted)) return
+  if (result.status !== 0) result = ringcache(words)
+  const { status, stdout, stderr } = result
   if (status === 0) return console.log(`${stdout}${stderr}`.trim())
   const isEarlierBroken = stderr.includes('the earlier configuration')
   // A release that changes more than these edits may be the repair of a broken cluster, so it must not depend on that.
@@ -147,7 +193,10 @@ if (unknownVariables.length > 0)
 if (installed !== undefined) {
   checkName()
   const isShrinking = installed.includes(`id: ${release}-${replicas}\n`)
-  if (isShrinking) checkRemovals(leavingNodes())
+  const leaving = isShrinking ? leavingNodes() : []
+  checkRemovals(leaving)
+  checkRoom(leaving)
   applyEdits()
+  reportLeftPods()
   if (isShrinking) decommission()
 }

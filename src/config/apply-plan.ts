@@ -19,6 +19,8 @@ export type Applied = Pick<ClusterConfig, 'access' | 'regions' | 'groups'>
 
 export interface LiveSettings {
   readonly rules: readonly AccessRuleMessage[]
+  /** The versions of the file's rules that the cluster has recorded as applied. They replace the earlier file's rules. */
+  readonly recorded?: readonly (readonly AccessRuleMessage[])[]
   readonly regions: readonly RegionMessage[]
   readonly groups: readonly { readonly name: string; readonly factor: number }[]
 }
@@ -47,17 +49,27 @@ export function planOf(wanted: Applied, used: LiveSettings, earlier?: Applied): 
   return [...accessSteps(wanted, used, earlier), ...groups, ...regions]
 }
 
-function accessSteps({ access }: Applied, { rules }: LiveSettings, earlier: Applied | undefined): Step[] {
+function accessSteps(
+  { access }: Applied,
+  { rules, recorded = [] }: LiveSettings,
+  earlier: Applied | undefined,
+): Step[] {
   // Keep the cluster's rules if the file has no rules, because removing them all would let every caller do everything.
   if (access.length === 0) return []
-  const before = earlier?.access ?? rules
-  const granted = grantsBeyond(grantsBeyond(access, before), rules)
-  const removed = grantsBeyond(before, access)
+  const versions = recorded.length > 0 ? recorded : [earlier?.access ?? rules]
+  const granted = grantsBeyond(united(versions.map((before) => grantsBeyond(access, before))), rules)
+  const removed = united(versions.map((before) => grantsBeyond(before, access)))
   const revoked = grantsBeyond(removed, grantsBeyond(removed, rules))
   return [
     ...granted.map((rule): Step => ({ kind: 'allow', rule })),
     ...revoked.map((rule): Step => ({ kind: 'deny', rule })),
   ]
+}
+
+function united(lists: readonly (readonly AccessRuleMessage[])[]): AccessRuleMessage[] {
+  const all: AccessRuleMessage[] = []
+  for (const list of lists) all.push(...grantsBeyond(list, all))
+  return all
 }
 
 function regionSteps(

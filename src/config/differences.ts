@@ -65,7 +65,12 @@ export function differences(
     ...config.regions.flatMap((region) => regionDifferences(region, topology)),
     ...config.regions.flatMap((region) => siteDifferences(region, topology)),
     ...lacking('groups', config.groups, topology.groups),
-    ...lacking('regions', config.regions, topology.regions),
+    // The Redis proxy creates its regions when it needs them, also in a new cluster.
+    ...lacking(
+      'regions',
+      config.regions,
+      topology.regions.filter(({ name }) => !/^redis-\d+$/.test(name)),
+    ),
     ...ruleDifferences(config, topology),
   ]
 }

@@ -170,6 +170,12 @@ const catalogue = {
     labels: { purpose: ['engine', 'backlog', 'rest'] },
   },
   ringcache_memory_limit_bytes: { type: 'gauge', unit: 'bytes', help: 'memory.limit.', labels: {} },
+  ringcache_entry_memory_bytes: {
+    type: 'gauge',
+    unit: 'bytes',
+    help: 'The size of all entries on the node, including copies, and the room that it has for entries.',
+    labels: { kind: ['held', 'room'] },
+  },
   ringcache_memory_used_ratio: {
     type: 'gauge',
     unit: 'ratio',

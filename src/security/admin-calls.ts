@@ -46,6 +46,7 @@ export const ADMIN_ACTIONS = {
   'alert.set': 'an alert was defined or changed',
   'alert.removed': 'an alert was removed',
   'access.changed': 'the access rules were changed',
+  'access.recorded': 'the record of applied rules was read or replaced',
   'credential.revoked': 'a credential was revoked, or a revocation was taken back',
 } as const
 
@@ -129,6 +130,7 @@ const CALLS: { readonly [Method in keyof AdminApi]: (request: AdminRequest<Metho
   removeAlert: ({ name }) => change('alert.removed', { name }),
 
   listAccess: () => ADMIN_QUESTION,
+  recordAppliedRules: ({ versions }) => change('access.recorded', { versions: versions?.length }),
   changeAccess: ({ action, rule }) => change('access.changed', { action, ...rule }),
   testAccess: () => ADMIN_LOOK,
   listRevoked: () => ADMIN_QUESTION,

@@ -87,6 +87,7 @@ export function applyChange(
     case 'CredentialRevoked':
     case 'CredentialRestored':
     case 'CallerKeyMade':
+    case 'AppliedRulesRecorded':
       return applyToSecurity(topology, transform satisfies SecurityChange)
     case 'AlertSet':
     case 'AlertDropped':

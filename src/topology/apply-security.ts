@@ -37,6 +37,9 @@ export function applyToSecurity(topology: Topology, change: SecurityChange): Cha
       if (others.length === revoked.length) return refuse(`${change.id} is not revoked`)
       return withSecurity(topology, { ...former, revoked: others })
     }
+    case 'AppliedRulesRecorded':
+      if (hasAppliedRules(former, change.versions)) return refuse('these rules are recorded already')
+      return withSecurity(topology, { ...former, appliedRules: change.versions })
     case 'CallerKeyMade':
       if (former.callerKey !== undefined) return refuse('the cluster already has a caller key')
       return withSecurity(topology, { ...former, callerKey: change.key })
@@ -47,6 +50,16 @@ function withSecurity(topology: Topology, security: SecurityRecord): Topology {
   if (!isEmpty(security)) return { ...topology, security }
   const { security: _, ...others } = topology
   return others
+}
+
+export function hasAppliedRules(
+  { appliedRules = [] }: SecurityRecord,
+  versions: readonly (readonly AccessRule[])[],
+): boolean {
+  return (
+    appliedRules.length === versions.length &&
+    versions.every((rules, i) => isSameRules(rules, appliedRules[i] ?? []))
+  )
 }
 
 export function isSameRules(some: readonly AccessRule[], others: readonly AccessRule[]): boolean {

@@ -46,7 +46,7 @@ import {
   VOTERS_MAX,
 } from './record-codec.ts'
 import { isEarlyPolicy } from './region-settings.ts'
-import { SECURITY } from './security-codec.ts'
+import { APPLIED_RULES, SECURITY } from './security-codec.ts'
 import { isEmpty, NO_SECURITY } from './security-record.ts'
 import {
   type GroupRecord,
@@ -262,9 +262,10 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
 export function writeTail(w: ByteWriter, topology: Topology): void {
   writeJobsPart(w, topology)
   if (isSupported(topology, 'security')) SECURITY.write(w, topology.security ?? NO_SECURITY)
-  // An empty list of alerts is omitted, which works only because the list is the last field. If a later feature level
-  // appends a field, the list must always be written.
-  if (topology.alerts !== undefined) ALERT_RULES.write(w, topology.alerts)
+  // The last fields are omitted while they are absent. An empty list of alerts is written only if a field follows.
+  const appliedRules = topology.security?.appliedRules
+  if (topology.alerts !== undefined || appliedRules !== undefined) ALERT_RULES.write(w, topology.alerts ?? [])
+  if (appliedRules !== undefined) APPLIED_RULES.write(w, appliedRules)
 }
 
 /**
@@ -297,13 +298,15 @@ function readTail(
 ): Pick<Topology, 'jobs' | 'security' | 'alerts' | 'featureLevel'> {
   const hasJobs = level > 1 ? flag.read(r) : r.remaining > 0
   const jobs = hasJobs ? { jobs: JOBS.read(r) } : {}
-  const security = isInLevel(level, 'security') ? SECURITY.read(r) : NO_SECURITY
+  let security = isInLevel(level, 'security') ? SECURITY.read(r) : NO_SECURITY
   const hasAlerts = isInLevel(level, 'alerts') && r.remaining > 0
   const alerts = hasAlerts ? ALERT_RULES.read(r) : undefined
-  check(r.remaining === 0 && alerts?.length !== 0, 'it has trailing bytes')
+  const hasApplied = isInLevel(level, 'appliedRules') && r.remaining > 0
+  if (hasApplied) security = { ...security, appliedRules: APPLIED_RULES.read(r) }
+  check(r.remaining === 0 && (hasApplied || alerts?.length !== 0), 'it has trailing bytes')
   return {
     ...jobs,
-    ...(alerts && { alerts }),
+    ...(alerts?.length ? { alerts } : {}),
     ...(isEmpty(security) ? {} : { security }),
     ...(level > 1 ? { featureLevel: level } : {}),
   }

@@ -4,6 +4,7 @@ import { checked, choice, type Layout, list, struct, text, type Variants, varint
 import { distinct } from './record-codec.ts'
 import {
   type AccessRule,
+  APPLIED_VERSIONS_MAX,
   CREDENTIAL_ID_BYTES_MAX,
   type Permission,
   REVOKED_MAX,
@@ -26,10 +27,15 @@ const RULE = struct<AccessRule>({
   roles: NAMES,
 })
 const RULES = list(RULE, 'access rules', RULES_MAX)
+export const APPLIED_RULES: Layout<readonly (readonly AccessRule[])[]> = list(
+  RULES,
+  'versions of rules',
+  APPLIED_VERSIONS_MAX,
+)
 const REVOCATION = struct<Revocation>({ id: text(CREDENTIAL_ID_BYTES_MAX), untilMs: varint })
 const keyProblem = (): string => 'the key for callers does not have 64 hexadecimal digits'
 
-const RECORD = struct<Required<SecurityRecord>>({
+const RECORD = struct<Required<Omit<SecurityRecord, 'appliedRules'>>>({
   rules: RULES,
   revoked: distinct(
     list(REVOCATION, 'revoked credentials', REVOKED_MAX),
@@ -53,6 +59,7 @@ export const SECURITY_CHANGES: Variants<SecurityChange, 'kind'> = {
   CredentialRevoked: [36, { revocation: REVOCATION, nowMs: varint }],
   CredentialRestored: [37, { id: text(CREDENTIAL_ID_BYTES_MAX) }],
   CallerKeyMade: [38, { key: checked(text(64), isKey, keyProblem) }],
+  AppliedRulesRecorded: [52, { versions: APPLIED_RULES }],
 }
 
 function isKey(key: string): boolean {

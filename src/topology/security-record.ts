@@ -40,11 +40,17 @@ export interface SecurityRecord {
    * only nodes know it. The key is undefined until a node that requires credentials has generated it.
    */
   readonly callerKey?: string
+  /**
+   * The rules of the configuration that was last applied, without the changes of commands. While an application is
+   * unfinished, there are several versions, and the cluster may have parts of each.
+   */
+  readonly appliedRules?: readonly (readonly AccessRule[])[]
 }
 
 export const NO_SECURITY: SecurityRecord = { rules: [], revoked: [] }
 
 export const RULES_MAX = 1000
+export const APPLIED_VERSIONS_MAX = 4
 export const REVOKED_MAX = 4096
 /** Maximum bytes of the id of a credential. */
 export const CREDENTIAL_ID_BYTES_MAX = 256
@@ -63,7 +69,8 @@ export type SecurityChange =
   | { readonly kind: 'CredentialRestored'; readonly id: string }
   /** Sets the cluster's `callerKey`, which can be set only once. */
   | { readonly kind: 'CallerKeyMade'; readonly key: string }
+  | { readonly kind: 'AppliedRulesRecorded'; readonly versions: readonly (readonly AccessRule[])[] }
 
-export function isEmpty({ rules, revoked, callerKey }: SecurityRecord): boolean {
-  return rules.length + revoked.length === 0 && callerKey === undefined
+export function isEmpty({ rules, revoked, callerKey, appliedRules }: SecurityRecord): boolean {
+  return rules.length + revoked.length === 0 && callerKey === undefined && appliedRules === undefined
 }

@@ -24,7 +24,7 @@ const NODES = '--selector app.kubernetes.io/name=ringcache'
 const SLOWLY = { interval: 2000 }
 
 const blockWith = (text: string): string => BLOCKS.find((block) => block.includes(text)) ?? expect.fail(text)
-const APPLICATION_ENV = parse(blockWith('RINGCACHE_TOKEN')).env
+const APPLICATION = parse(blockWith('RINGCACHE_TOKEN'))
 
 describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', () => {
   let kubernetes: Kubernetes
@@ -62,7 +62,7 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
     kubernetes = new Kubernetes()
     const released = join(kubernetes.folder, 'released')
     mkdirSync(released)
-    execSync(`git archive ${RELEASES.last} | tar -x -C ${released}`, { cwd: THIS_BUILD })
+    execSync(`git archive ${RELEASES.withoutRelays} | tar -x -C ${released}`, { cwd: THIS_BUILD })
     await kubernetes.start([await imageOf(THIS_BUILD), await imageOf(released)])
   }, 1_800_000)
   afterAll(() => kubernetes.stop())
@@ -88,7 +88,7 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
     it('serves applications with a token at the name of its Service', async () => {
       const notes = await follow('helm test')
       expect(notes).toContain('\n  ringcache.default.svc.cluster.local:7401\n')
-      application = await Application.start(kubernetes, IMAGE, notes, APPLICATION_ENV)
+      application = await Application.start(kubernetes, IMAGE, notes, APPLICATION)
       expect(await status()).toMatchObject({ nodesUp: 3, partitionsFull: 64 })
       await expect(run('kubectl exec app -- ringcache region create other')).rejects.toThrow('roles admin')
       await expect(run('kubectl exec app -- env RINGCACHE_TOKEN= ringcache key get fixed:1')).rejects.toThrow(
@@ -176,6 +176,30 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
         expect(await podIds()).toEqual(before)
       }))
 
+    it('says how to get out of a refused rollback', async () => {
+      await expect(run(`${UPGRADE} --set config.snapshots.intervall=1m`)).rejects.toThrow()
+      await run(`${UPGRADE} --wait`)
+      const { revision } = JSON.parse(await run('helm history ringcache --output json')).at(-1)
+      await expect(run('helm rollback ringcache')).rejects.toThrow()
+      expect(await jobLog()).toContain('pending-rollback')
+      await run(`helm rollback ringcache ${revision} --wait && ${UPGRADE} --wait`)
+    })
+
+    it('applies a revocation that an upgrade has skipped, and undoes it in a rollback', async () => {
+      const write = (): Promise<string> => run('kubectl exec app -- ringcache key set probe 1 --timeout 30s')
+      await application.problemsDuring(async () => {
+        const { revision } = JSON.parse(await run('helm history ringcache --output json')).at(-1)
+        const rules = JSON.stringify([{ pattern: '*', permissions: ['read'], roles: ['app'] }])
+        await run(`${UPGRADE} --set-json 'config.access=${rules}' --no-hooks --wait`)
+        await write()
+        await run(`${UPGRADE} --wait`)
+        await expect(write()).rejects.toThrow('write')
+        await run(`helm rollback ringcache ${revision} --no-hooks --wait && ${UPGRADE} --wait`)
+        await write()
+      })
+      expect(await ringcache('access list')).toContain('batch')
+    })
+
     it('gets larger volumes', () =>
       application.unnoticed(async () => {
         await follow('--cascade=orphan')
@@ -239,14 +263,14 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
     it('has run every command of the guide', () => expect([...untried]).toEqual([]))
   })
 
-  describe('a release of the previous version', () => {
+  describe('a release of version 1.2', () => {
     beforeAll(() => kubernetes.enter('released'))
     afterAll(() => run('kubectl delete namespace released --wait=false'))
 
     it('keeps its entries, Secrets and addresses under the new chart, and then with the new image', async () => {
       const values = `image.repository=${REPOSITORY},image.tag=1.2.0,config.replication.partitions=64`
       const notes = await run(`helm install ringcache released/deploy/helm --set ${values} --wait`)
-      application = await Application.start(kubernetes, IMAGE, notes, APPLICATION_ENV)
+      application = await Application.start(kubernetes, IMAGE, notes, APPLICATION)
       await expect(run(`${UPGRADE} --set image.version=${VERSION}`)).rejects.toThrow(
         'set image.version=1.2.0',
       )

@@ -39,6 +39,8 @@ metadata:
   annotations: {{ merge (dict "helm.sh/hook-delete-policy" "before-hook-creation" "helm.sh/hook-output-log-policy" "hook-succeeded,hook-failed") $hook | toJson }}
 spec:
   backoffLimit: 0
+  # Helm leaves the job running when its own timeout passes. A move of entries goes on, and the next job waits for it.
+  activeDeadlineSeconds: 3600
   # The job stays for a day, so that its log can be read.
   ttlSecondsAfterFinished: 86400
   template:

@@ -5,6 +5,7 @@ import { type Applied, type LiveSettings, planOf, type Step } from '../../config
 import { loadEarlierConfig } from '../../config/earlier-config.ts'
 import { isSameAccess } from '../../config/grants.ts'
 import { loadClusterConfig } from '../../config/load.ts'
+import { toCacheError } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/services/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions, withCluster } from '../connection/connection.ts'
@@ -13,6 +14,7 @@ import { shownText } from '../terminal/shown-text.ts'
 
 interface ApplyOptions extends SharedOptions {
   readonly since?: string
+  readonly recorded?: boolean
   readonly dryRun?: boolean
 }
 
@@ -23,6 +25,10 @@ export function applyCommand(): Command {
     )
     .example('--dry-run', '--since cluster.yaml.old')
     .option('--since <file>', 'apply only the edits since this earlier version of the file')
+    .option(
+      '--recorded',
+      'compare the rules with those that the cluster has recorded as applied, if any, and record the new ones',
+    )
     .option('--dry-run', 'show what would change without changing it')
     .action(apply)
 }
@@ -39,13 +45,22 @@ async function apply(options: ApplyOptions): Promise<void> {
     )
   // Do not contact the cluster if the file's rules, regions and groups are unchanged. This command may run as part of
   // an upgrade, and must not block an upgrade that is meant to repair an unreachable cluster.
-  if (earlier !== undefined && isUnedited(wanted, earlier)) return show([])
+  const isAsEarlier = earlier !== undefined && isUnedited(wanted, earlier)
+  if (isAsEarlier && options.recorded !== true) return show([])
   await withCluster(options, async (api) => {
     const used = await usedBy(api)
-    const steps = planOf(wanted, used, earlier)
+    const recorded = options.recorded === true && wanted.access.length > 0 ? await record(api, []) : undefined
+    const steps = planOf(wanted, { ...used, recorded: recorded ?? [] }, earlier).filter(
+      (step) => 'rule' in step || !isAsEarlier,
+    )
     if (dryRun) return show(steps)
     let { rules } = used
+    // Both versions are recorded first, so that a run which ends midway can be finished or undone.
+    const before = recorded?.length === 0 ? [earlier?.access ?? rules] : recorded
+    if (before !== undefined && steps.length > 0)
+      await record(api, [...before.filter((version) => !isSameAccess(wanted.access, version)), wanted.access])
     for (const step of steps) rules = (await perform(api, step)) ?? rules
+    if (before !== undefined) await record(api, [wanted.access])
     show(steps)
     if (!isSameAccess(wanted.access, rules))
       report('the cluster has other access rules than the file: see `ringcache access list`')
@@ -58,6 +73,20 @@ async function apply(options: ApplyOptions): Promise<void> {
 function isUnedited(wanted: Applied, earlier: Applied): boolean {
   const parts = ({ access, regions, groups }: Applied) => [access, regions, groups.map(({ name }) => name)]
   return isDeepStrictEqual(parts(wanted), parts(earlier))
+}
+
+/** Records these versions, unless there are none. @returns the record, or undefined if the cluster cannot keep one yet */
+async function record(
+  api: AdminApi,
+  versions: readonly LiveSettings['rules'][],
+): Promise<LiveSettings['recorded']> {
+  try {
+    const reply = await api.recordAppliedRules({ versions: versions.map((rules) => ({ rules })) })
+    return reply.versions.map(({ rules }) => rules)
+  } catch (error) {
+    if (toCacheError(error).code === 'UNSUPPORTED') return undefined
+    throw error
+  }
 }
 
 async function usedBy(api: AdminApi): Promise<LiveSettings> {

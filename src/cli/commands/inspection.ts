@@ -154,7 +154,7 @@ async function clients(admin: Admin, { limit }: ListOptions): Promise<Listing> {
     one.name === '' ? '-' : shownText(one.name),
     shownText(one.address),
     shownText(one.identity),
-    shownText(one.path || 'http2'),
+    one.relay ? 'relayed' : shownText(one.path || 'http2'),
     Math.round(one.perSecond),
     durationText(one.connectedMs),
     shownText(one.relay || '-'),

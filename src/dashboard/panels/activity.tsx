@@ -62,7 +62,7 @@ export function Clients({ overview: { nowMs } }: { overview: Overview }): JSX.El
           ['Address', ({ address }) => address],
           ['Identity', ({ identity }) => <Name text={identity} />],
           ['Connected', ({ connectedMs }) => <Time ms={nowMs - connectedMs} nowMs={nowMs} />],
-          ['Path', ({ path }) => path || 'http2'],
+          ['Path', ({ path, relay }) => (relay ? 'relayed' : path || 'http2')],
           ['Relay', ({ relay }) => relay || undefined],
           ['Protocol', ({ protocolVersion }) => protocolVersion, 'number'],
         ]}

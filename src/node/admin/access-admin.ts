@@ -5,9 +5,14 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { type AccessTable, PERMISSIONS, ruleFor } from '../../security/access.ts'
 import { mistakeIn, mistakeInAll, withoutRule, withRule } from '../../security/access-rules.ts'
 import { ADMIN_ROLE } from '../../security/identity.ts'
-import { isSameRules } from '../../topology/apply-security.ts'
+import { hasAppliedRules, isSameRules } from '../../topology/apply-security.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
-import { type AccessRule, NO_SECURITY, type Permission } from '../../topology/security-record.ts'
+import {
+  type AccessRule,
+  APPLIED_VERSIONS_MAX,
+  NO_SECURITY,
+  type Permission,
+} from '../../topology/security-record.ts'
 import type * as api from '../../wire/services/admin.ts'
 import { commitChanges } from './topology-changes.ts'
 
@@ -58,6 +63,26 @@ export class AccessAdmin implements Partial<api.AdminApi> {
       return [{ kind: 'AccessRulesChanged', expected, rules: newRules }]
     })
     return { rules: newRules ?? [] }
+  }
+
+  async recordAppliedRules(request: api.AppliedRulesMessage): Promise<api.AppliedRulesMessage> {
+    const versions = request.versions
+      .slice(-APPLIED_VERSIONS_MAX)
+      .map(({ rules }) => rules.map((rule) => readRule(rule, true)))
+    for (const mistake of versions.map(mistakeInAll))
+      if (mistake !== undefined) throw invalidArgument(mistake)
+    let recorded: readonly (readonly AccessRule[])[] = versions
+    await commitChanges(this.#ports.control, (topology) => {
+      const { security = NO_SECURITY } = topology
+      if (!isSupported(topology, 'appliedRules'))
+        throw new CacheError(
+          'UNSUPPORTED',
+          'rules can be recorded once every node runs 1.4 or later: finish the upgrade',
+        )
+      if (versions.length === 0) recorded = security.appliedRules ?? []
+      return hasAppliedRules(security, recorded) ? [] : [{ kind: 'AppliedRulesRecorded', versions }]
+    })
+    return { versions: recorded.map((rules) => ({ rules })) }
   }
 
   async testAccess(request: api.TestAccessRequest): Promise<api.TestAccessReply> {

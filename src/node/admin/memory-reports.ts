@@ -25,7 +25,16 @@ export interface MemoryReport {
 const TIMEOUT_MS = 1000
 
 export function memoryReportsModule(node: NodeContext): NodeModule {
-  return { start: () => node.control.calls.serve(MEMORY_TOPIC, async () => reportOf(node)) }
+  return {
+    start: () => node.control.calls.serve(MEMORY_TOPIC, async () => reportOf(node)),
+    metrics(families) {
+      const replicator = node.dataPlane?.replicator
+      if (replicator === undefined) return
+      const { heldBytes, roomBytes } = replicator.room.measure(replicator.backlog.bytesMax)
+      families.set('ringcache_entry_memory_bytes', heldBytes, { kind: 'held' })
+      families.set('ringcache_entry_memory_bytes', roomBytes, { kind: 'room' })
+    },
+  }
 }
 
 function reportOf({ dataPlane }: NodeContext): MemoryReport {

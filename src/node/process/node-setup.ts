@@ -28,9 +28,13 @@ export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
   const node = config.nodes.find(({ id }) => id === nodeId)
   if (node === undefined) {
     const nodeIds = config.nodes.map(({ id }) => id).join(', ')
+    const advice =
+      'KUBERNETES_SERVICE_HOST' in process.env
+        ? '. With the Helm chart, add pods with `helm upgrade --set replicas=N`, not with `kubectl scale` or an autoscaler'
+        : ''
     throw new CacheError(
       'CONFIGURATION',
-      `the configuration has no node ${String(nodeId)}; it has ${nodeIds}`,
+      `the configuration has no node ${String(nodeId)}; it has ${nodeIds}${advice}`,
     )
   }
   return node

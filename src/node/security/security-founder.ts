@@ -1,6 +1,7 @@
 /**
  * Proposes the initial security settings of a cluster. The first is the key for the tokens with which nodes vouch for
- * callers. The second is the configured access rules, if the topology has no rules yet. Several nodes may propose these
+ * callers. The second is the configured access rules, if the topology has no rules yet. They are also recorded as applied.
+ * Several nodes may propose these
  * settings at once, and the first commit wins.
  */
 
@@ -39,7 +40,8 @@ function nextInitialChange(
   if (topology.security?.callerKey === undefined)
     return { kind: 'CallerKeyMade', key: randomHex(ports.random, KEY_HEX_DIGITS) }
   const { access: rules = [] } = options
-  if (rules.length > 0 && topology.security.rules.length === 0)
-    return { kind: 'AccessRulesChanged', expected: [], rules }
-  return undefined
+  if (rules.length === 0 || topology.security.rules.length > 0) return undefined
+  if (isSupported(topology, 'appliedRules') && topology.security.appliedRules === undefined)
+    return { kind: 'AppliedRulesRecorded', versions: [rules] }
+  return { kind: 'AccessRulesChanged', expected: [], rules }
 }

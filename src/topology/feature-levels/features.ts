@@ -122,6 +122,8 @@ const LEVEL_OF = {
   sessionIdleTimes: 9,
   /** Primaries tell their followers which entries were read (frame USES). */
   useTimes: 10,
+  /** The record has the access rules of the configuration that was last applied (security-record.ts). */
+  appliedRules: 10,
   /** A new primary waits for the subscribers of the previous one (server/messages/subscriber-handover.ts). */
   subscriberHandover: 10,
 } as const
@@ -138,6 +140,7 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   CredentialRevoked: 'security',
   CredentialRestored: 'security',
   CallerKeyMade: 'security',
+  AppliedRulesRecorded: 'appliedRules',
   AlertSet: 'alerts',
   AlertDropped: 'alerts',
   SitesChanged: 'sites',

@@ -129,6 +129,8 @@ export interface AdminApi {
   listAccess(request: Nothing): Promise<ListAccessReply>
   /** Grants permissions to roles, or revokes them. The change takes effect at once, even for open streams. */
   changeAccess(request: ChangeAccessRequest): Promise<ListAccessReply>
+  /** Returns the rules of the configuration that was last applied, after replacing them if the request has any. */
+  recordAppliedRules(request: AppliedRulesMessage): Promise<AppliedRulesMessage>
   /** Returns whether a role has a permission, and which rule grants it. */
   testAccess(request: TestAccessRequest): Promise<TestAccessReply>
   /** Lists the credentials that the cluster no longer accepts. */
@@ -987,6 +989,11 @@ export interface ListAccessReply {
    * rule allows it.
    */
   readonly rules: readonly AccessRuleMessage[]
+}
+
+export interface AppliedRulesMessage {
+  /** There are several versions while an application is unfinished, and none if the cluster has no record. */
+  readonly versions: readonly ListAccessReply[]
 }
 
 export interface ChangeAccessRequest {

@@ -115,6 +115,18 @@ describe('cluster apply', () => {
     expect((await ringcache('cluster apply', edited)).stdout).toBe('there is nothing to apply\n')
   })
 
+  it('with --recorded, makes up for skipped edits of rules, and keeps the changes of commands', async () => {
+    const apply = async (...permissions: string[]): Promise<string> => {
+      const config = { ...SHOP, access: [{ pattern: '*', permissions, roles: ['web'] }] }
+      return (await ringcache(`cluster apply --recorded --since ${fileWith('same', config)}`, config)).stdout
+    }
+    await ringcache('access allow * --role web --may write,delete', SHOP)
+    expect(await apply('read')).toBe('deny web to write, keys *\napplied\n')
+    expect(await apply('read')).toBe('there is nothing to apply\n')
+    expect(await apply('read', 'write')).toBe('allow web to write, keys *\napplied\n')
+    expect(await web.delete('absent')).toBe(false)
+  })
+
   it('does not contact the cluster if the only change is added nodes', async () => {
     const nodes = [1, 2, 3].map((n) => ({ id: `node${n}`, address: `127.0.0.1:${PORT + n}` }))
     const regions = { carts: { write: 'behind' } }

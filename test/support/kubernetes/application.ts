@@ -36,7 +36,7 @@ export class Application {
     kubernetes: Kubernetes,
     image: string,
     notes: string,
-    env: ApiObject[],
+    { env, volumeMounts, volumes }: ApiObject,
   ): Promise<Application> {
     const addresses = notes.match(/(?<=^ +)\S+\.svc\.cluster\.local:\d+$/gm) ?? []
     await kubernetes.run(
@@ -48,7 +48,7 @@ export class Application {
       command: ['node', PROGRAM, 'count'],
       env: [...env, { name: 'RINGCACHE_ADDRESS', value: addresses.join() }],
       resources: { requests: { cpu: '250m' } },
-      volumeMounts: [{ name: 'traffic', mountPath: '/app/test' }],
+      volumeMounts: [...volumeMounts, { name: 'traffic', mountPath: '/app/test' }],
     }
     await kubernetes.create(
       restrictedPod('app', {
@@ -56,7 +56,7 @@ export class Application {
         // The application's DNS cache is not that of the nodes, so it can lag behind theirs.
         dnsPolicy: 'None',
         dnsConfig: { nameservers: ['10.96.0.11'] },
-        volumes: [{ name: 'traffic', configMap: { name: 'traffic' } }],
+        volumes: [...volumes, { name: 'traffic', configMap: { name: 'traffic' } }],
         containers: [container],
       }),
     )

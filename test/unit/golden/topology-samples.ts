@@ -348,6 +348,10 @@ const TRANSFORMS: TransformOf = {
   PartitionsKept: { kind: 'PartitionsKept', process, partitions: [0, 300] },
   WaitEnded: { kind: 'WaitEnded', process },
   AlertDropped: { kind: 'AlertDropped', name: 'misses' },
+  AppliedRulesRecorded: {
+    kind: 'AppliedRulesRecorded',
+    versions: [[{ pattern: '*', regions: [], channels: [], permissions: ['read'], roles: ['app'] }], []],
+  },
   CallerKeyMade: { kind: 'CallerKeyMade', key: '0123456789abcdef'.repeat(4) },
 }
 /**

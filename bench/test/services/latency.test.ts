@@ -1,0 +1,15 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, it, vi } from 'vitest'
+import { folderForSuite } from '../../../test/support/runner/temporary-folder.ts'
+import { run } from '../../latency.ts'
+
+const folder = folderForSuite()
+
+it('bench latency measures calls beside long work, and draws them', async () => {
+  const log = vi.spyOn(console, 'log').mockReturnValue()
+  const chart = join(folder, 'latency.svg')
+  expect(await run(['--entries', '5000', '--work', 'scan,backup', '--chart', chart])).toBe(0)
+  expect(log.mock.calls.join().match(/ringcache +\d/g)).toHaveLength(2)
+  expect(readFileSync(chart, 'utf8')).toContain('backup')
+})
