@@ -31,7 +31,10 @@ const POLICIES_OF_ONE_LIST: readonly EvictionPolicyName[] = ['lru', 'fifo']
 export interface RegionParts extends Pick<PolicyParts, 'table' | 'memory' | 'bytesOf'> {
   readonly writtenMs: TimeOf
   readonly usedMs: TimeOf
-  readonly uses: { note(e: EntryIndex, region: Region, isDue: boolean): void }
+  readonly uses: {
+    note(e: EntryIndex, region: Region, isDue: boolean): void
+    roundingMs(e: EntryIndex): number
+  }
 }
 
 export interface RegionStats {
@@ -93,7 +96,10 @@ export class Region {
     this.id = id
     this.slot = slot
     this.#timeOf = (e) => (this.countsUses ? usedMs(e) : writtenMs(e))
-    const [list, inherited] = [new EntryList(table), new InheritedEntries(table, this.#timeOf)]
+    const [list, inherited] = [
+      new EntryList(table),
+      new InheritedEntries(table, this.#timeOf, (e) => parts.uses.roundingMs(e)),
+    ]
     this.#policyParts = {
       table,
       memory,

@@ -17,12 +17,14 @@ export type TimeOf = (e: EntryIndex) => number
 export class InheritedEntries {
   readonly #table: EntryTable
   readonly #timeOf: TimeOf
+  readonly #roundingMs: (e: EntryIndex) => number
   /** The list with the oldest first entry comes last. */
   readonly #lists: EntryList[] = []
   /** Maps the first and the last entry of each list to that list. */
   readonly #byEnd = new Map<EntryIndex, EntryList>()
 
-  constructor(table: EntryTable, timeOf: TimeOf) {
+  constructor(table: EntryTable, timeOf: TimeOf, roundingMs: (e: EntryIndex) => number) {
+    this.#roundingMs = roundingMs
     this.#table = table
     this.#timeOf = timeOf
   }
@@ -67,6 +69,12 @@ export class InheritedEntries {
   /** Returns whether `a` is older than `b`. Ties are broken by entry number. */
   isOlder(a: EntryIndex, b: EntryIndex): boolean {
     return (this.#timeOf(a) - this.#timeOf(b) || a - b) < 0
+  }
+
+  /** Returns whether the entry would be older than all inherited ones if its time were rounded down. */
+  mayPrecede(e: EntryIndex): boolean {
+    const { oldest } = this
+    return oldest === NIL || this.#timeOf(e) - this.#roundingMs(e) < this.#timeOf(oldest)
   }
 
   /** Returns the older entry. Either entry may be NIL. */

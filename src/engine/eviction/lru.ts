@@ -44,10 +44,16 @@ export class LruPolicy extends FifoPolicy {
 
   override victim(helps?: IsUsefulVictim): EntryIndex {
     const inherited = this.inheritedEntries
-    const next = this.#knowsUses
-      ? super.victim()
-      : (this.#lastBeforeTakeover === NIL && inherited.oldest) || this.list.first
+    const next = this.#leastRecent()
     if (helps === undefined || next === NIL || helps(next)) return next
     return inherited.older(inherited.oldestOf(helps), next)
+  }
+
+  #leastRecent(): EntryIndex {
+    const { first } = this.list
+    const isFromBeforeTakeover = this.#lastBeforeTakeover !== NIL
+    if (!this.#knowsUses) return (!isFromBeforeTakeover && this.inheritedEntries.oldest) || first
+    // An entry that was written long ago has a coarse time, which must not shield the cold entries behind it.
+    return isFromBeforeTakeover && this.inheritedEntries.mayPrecede(first) ? first : super.victim()
   }
 }

@@ -5,8 +5,7 @@
  * Invariants:
  * - An entry's time is never before its write, and only a write can lower it.
  * - The primary changes a time only together with a report, so it knows what its followers know.
- * - A batch of reports has at most BATCH_READS_MAX reads. A read that finds no room leaves the time as it is, so the
- *   next read of that entry tries again.
+ * - At most UNSENT_READS_MAX reads wait to be reported. A read that finds no room leaves the time as it is.
  */
 
 import type { Uses } from '../../kernel/uses.ts'
@@ -18,7 +17,11 @@ import { HASH_END, type KeyIndex } from '../key-index.ts'
 import type { Partition } from '../partition.ts'
 import type { Region } from '../region.ts'
 
-const BATCH_READS_MAX = 4096
+/** Once a batch has this many reads, it takes only those whose known use is twice as old as usual, and older than BUSY_LAG_MS_MIN. */
+const BUSY_BATCH_READS = 4096
+const BUSY_LAG_MS_MIN = 1000
+const EARLY_REPORT_READS = 2048
+const UNSENT_READS_MAX = 8192
 /** A read is reported if the known use is older than this share of the age of the region's coldest entry. */
 const LAG_SHARE = 1 / 8
 /** A region that is not full may have very old entries, and must still know its order when it fills. */
@@ -48,12 +51,15 @@ export class UseTimes {
   changes = 0
   /** Called at the first read of a batch. It must return the monotonic time, and see to it that `endBatch` is called. */
   beginBatch: () => number = () => Number.NEGATIVE_INFINITY
+  /** Called if many reads wait before the end of their batch. It must see to it that `takeReports` is called soon. */
+  reportEarly = (): void => {}
   readonly #entries: EntryReader
   readonly #table: EntryTable
   readonly #catalog: Catalog
   readonly #index: KeyIndex
   #batch = new Map<number, Uses>()
   #batchReads = 0
+  #unsentReads = 0
   /** The time that all reads of the batch get, so that a read needs no clock. It is NaN between batches. */
   #batchMs = Number.NaN
 
@@ -69,28 +75,41 @@ export class UseTimes {
     return this.#entries.createdAtMs(e) + toMs(this.#table.lastUse(e))
   }
 
+  /** Returns by how much `lastMs` may have been rounded up. */
+  roundingMs(e: EntryIndex): number {
+    return Math.floor(toMs(this.#table.lastUse(e)) / MANTISSA_END)
+  }
+
   /** Notes a use at the primary. @param isDue whether to report it even if the known use is recent */
   note(e: EntryIndex, region: Region, isDue: boolean): void {
-    if (this.#batchReads === BATCH_READS_MAX) return
+    if (this.#unsentReads === UNSENT_READS_MAX) return
     if (Number.isNaN(this.#batchMs)) this.#batchMs = this.beginBatch()
     if (region.useLagSetMs !== this.#batchMs) this.#setLag(region)
     const p = this.#catalog.partitionOf(e)
     const clockMs = p.clock.nowMs(this.#batchMs)
-    if (!isDue && clockMs - this.lastMs(e) <= region.useLagMs) return
+    const lagMs =
+      this.#batchReads < BUSY_BATCH_READS ? region.useLagMs : Math.max(BUSY_LAG_MS_MIN, 2 * region.useLagMs)
+    if (!isDue && clockMs - this.lastMs(e) <= lagMs) return
     this.#raise(e, p, clockMs)
     this.#batchReads++
+    if (++this.#unsentReads === EARLY_REPORT_READS) this.reportEarly()
     const hash = this.#table.hash(e)
     if (this.#batch.get(p.number)?.hashes.push(hash) === undefined)
       this.#batch.set(p.number, { clockMs, hashes: [hash], ages: [] })
   }
 
   /** Returns the reads to report, by partition. */
-  endBatch(): ReadonlyMap<number, Uses> {
+  takeReports(): ReadonlyMap<number, Uses> {
     const batch = this.#batch
     this.#batch = new Map()
+    this.#unsentReads = 0
+    return batch
+  }
+
+  endBatch(): ReadonlyMap<number, Uses> {
     this.#batchReads = 0
     this.#batchMs = Number.NaN
-    return batch
+    return this.takeReports()
   }
 
   /** Lists the entries that were read since their write, in small steps. It ends early if the partition is dropped. */

@@ -30,8 +30,10 @@ export class UseReports {
   constructor(node: NodeState, shipping: LogShipping) {
     this.#node = node
     this.#shipping = shipping
-    node.engine.uses.beginBatch = () => {
-      this.#timer = node.scheduler.after(BATCH_MS, () => this.#sendBatch())
+    const { uses } = node.engine
+    uses.reportEarly = () => node.scheduler.endOfTurn(() => this.#send(uses.takeReports()))
+    uses.beginBatch = () => {
+      this.#timer = node.scheduler.after(BATCH_MS, () => this.#send(uses.endBatch()))
       return node.clock.monotonicMs()
     }
   }
@@ -40,10 +42,10 @@ export class UseReports {
     this.#timer?.cancel()
   }
 
-  #sendBatch(): void {
+  #send(batch: Iterable<Report>): void {
     const { engine, replicas, clock } = this.#node
     const byNode = new Map<NodeIndex, Report[]>()
-    for (const report of engine.uses.endBatch()) {
+    for (const report of batch) {
       const replica = replicas.get(report[0])
       if (replica?.role !== 'primary' || !engine.uses.areReported) continue
       for (const { node } of [...replica.members, ...replica.learners])

@@ -50,6 +50,40 @@ describe('a new primary', () => {
     expect(await countPresent(cluster, POPULAR)).toBe(20)
   })
 
+  it('keeps all entries that were read in one large burst', async () => {
+    const cluster = await start({ maxEntries: 10_000 })
+    const read = keysOf(9000, 'read')
+    await cluster.fill(read, 1)
+    await cluster.time.advance(1000)
+    await cluster.fill(keysOf(1000), 1)
+    await cluster.time.advance(1000)
+    await cluster.run(cluster.cache.mget(read))
+    await cluster.time.advance(200)
+    cluster.killNode(cluster.replicas()[0])
+    await cluster.fill(keysOf(500, 'later'), 1)
+    expect(await countPresent(cluster, read)).toBe(read.length)
+  })
+
+  it('evicts its own cold entries first, also behind one that was written a month before its last read', async () => {
+    const regions = [{ name: 'default', maxEntries: 1200 }]
+    const cluster = await ScriptedCluster.start({ regions, node: { partitionCount: 6 } })
+    await cluster.fill(POPULAR, 1)
+    const hosts = [cluster.clientHost('app'), ...cluster.nodes.map(({ host }) => host)]
+    for (const host of hosts) host.pause()
+    await cluster.time.advance('30d')
+    for (const host of hosts) host.resume()
+    await cluster.time.advance(10_000)
+    await cluster.run(cluster.cache.mget(POPULAR))
+    for (const keys of [keysOf(700), keysOf(400, 'newer')]) {
+      await cluster.time.advance(1000)
+      await cluster.fill(keys, 1)
+    }
+    cluster.killNode(cluster.node(2))
+    await cluster.time.advance(8000)
+    await cluster.fill(keysOf(500, 'later'), 1)
+    expect(await countPresent(cluster, keysOf(400, 'newer'))).toBe(400)
+  })
+
   it('keeps busy counters through a rolling restart of a cluster whose memory is full', async () => {
     const node = { partitionCount: 24, memoryLimitBytes: 14 * 2 ** 20, backlogBytes: 2 ** 20 }
     const cluster = await ScriptedCluster.start({ node })

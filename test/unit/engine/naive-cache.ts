@@ -20,6 +20,8 @@ export interface NaiveEntry {
   createdAtMs: number
   /** The time of the last read, as far as the engine has noted it. */
   usedMs?: number
+  /** Whether the entry was in an LRU region before a takeover, and has not been used since. */
+  isFromBeforeTakeover?: boolean
   expiresAtMs: number
   graceMs: number
   tags: Buffer
@@ -92,6 +94,11 @@ export class NaiveCache {
     entries.sort(
       (a, b) => usedMs(a) - usedMs(b) || a.epoch - b.epoch || a.sequence - b.sequence || a.hash - b.hash,
     )
+    for (const id of new Set(primary ? entries.map(({ regionId }) => regionId) : [])) {
+      const { order, inherited, touchMoves } = this.region(id)
+      if (touchMoves && inherited.size === 0)
+        for (const entry of order.values()) entry.isFromBeforeTakeover = true
+    }
     for (const entry of entries) primary ? this.#inherit(entry) : this.#unlink(entry)
     this.partitions.set(partition, primary)
   }
@@ -108,6 +115,11 @@ export class NaiveCache {
       const list = inherited.has(entry.id) ? entry.partition : 'own'
       if (!firsts.has(list)) firsts.set(list, entry)
       if (inherited.size === 0) break
+    }
+    const own = firsts.get('own')
+    if (own?.isFromBeforeTakeover) {
+      const earliestMs = timeOf(own) - Math.floor((timeOf(own) - own.createdAtMs) / 2048)
+      if ([...firsts.values()].every((first) => first === own || earliestMs < timeOf(first))) return own
     }
     return [...firsts.values()].sort((a, b) => timeOf(a) - timeOf(b) || a.number - b.number)[0]
   }
@@ -140,9 +152,10 @@ export class NaiveCache {
 
 const timeOf = (entry: NaiveEntry): number => entry.usedMs ?? entry.createdAtMs
 
-function forget({ order, inherited }: NaiveRegion, { id }: NaiveEntry): void {
-  order.delete(id)
-  inherited.delete(id)
+function forget({ order, inherited }: NaiveRegion, entry: NaiveEntry): void {
+  order.delete(entry.id)
+  inherited.delete(entry.id)
+  entry.isFromBeforeTakeover = false
 }
 
 /** Returns the bytes that an entry counts towards a budget, computed from the documented memory layout. */
