@@ -277,7 +277,7 @@ export const Flag = {
   handover: 0x02,
   /** A subscription takes large messages in pieces. */
   pieces: 0x04,
-  /** An unsubscribe only says that the subscription is registered at the next primary of one partition. */
+  /** An unsubscribe only says that the subscription is registered at the next primaries of some partitions. */
   moved: 0x02,
 } as const
 
@@ -819,7 +819,11 @@ export function readOperation(r: ByteReader, op: Operation): void {
       return
     case Opcode.unsubscribe:
       op.subscription = r.varint()
-      if (op.flags & Flag.moved) op.partition = r.varint()
+      if (op.flags & Flag.moved) {
+        op.count = r.varint()
+        op.valueStart = r.skip(2 * op.count)
+        op.valueEnd = op.valueStart + 2 * op.count
+      }
       return
     case Opcode.watch:
       op.regionId = r.varint()

@@ -266,13 +266,13 @@ export class SubscribeCall extends MessageCall<void> implements Call {
 export class UnsubscribeCall extends MessageCall<void> implements Call {
   readonly operation = 'close'
   readonly #id: number
-  readonly #movedPartition: number | undefined
+  readonly #movedPartitions: readonly number[] | undefined
   #isSent = false
 
-  /** @param movedPartition if it is given, the subscription stays, and the call only reports the move of this partition */
-  constructor(link: Link, id: number, deadline: Deadline, movedPartition?: number) {
+  /** @param movedPartitions if they are given, the subscription stays, and the call only reports their move */
+  constructor(link: Link, id: number, deadline: Deadline, movedPartitions?: readonly number[]) {
     super(deadline.deadlineMs, link)
-    this.#movedPartition = movedPartition
+    this.#movedPartitions = movedPartitions
     this.#id = id
   }
 
@@ -283,9 +283,11 @@ export class UnsubscribeCall extends MessageCall<void> implements Call {
 
   encode(_slot: number, w: ByteWriter, _target: Target, link: Link): void {
     requireOpcodeSupport(Opcode.unsubscribe, link)
-    writeOperationStart(w, Opcode.unsubscribe, this.#movedPartition === undefined ? 0 : Flag.moved, 0)
+    writeOperationStart(w, Opcode.unsubscribe, this.#movedPartitions === undefined ? 0 : Flag.moved, 0)
     w.varint(this.#id)
-    if (this.#movedPartition !== undefined) w.varint(this.#movedPartition)
+    if (this.#movedPartitions === undefined) return
+    w.varint(this.#movedPartitions.length)
+    for (const partition of this.#movedPartitions) w.uint16(partition)
   }
 
   result(_slot: number, status: number): void {

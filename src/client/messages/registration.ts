@@ -65,6 +65,8 @@ export class Registration implements SubscriptionState {
   readonly #continuities = new Map<number, Continuity>()
   /** The former primaries that wait until this subscription is registered for a later term. */
   #endedTerms: { readonly link: Link; readonly partition: number; readonly term: number }[] = []
+  /** The moves that are about to be reported in one call. */
+  #moves: { readonly link: Link; readonly partitions: number[] } | undefined
   /** Nodes that may have the subscription. */
   readonly #contactedLinks = new Set<Link>()
   /** Maps each partition to the newest term from which a message was accepted. */
@@ -313,9 +315,18 @@ export class Registration implements SubscriptionState {
   /** Tells a former primary that its successor need not wait. @returns false if it is too early for that */
   #reportMove(link: Link, partition: number, term: number): boolean {
     if ((this.#coverageByPartition.get(partition)?.term ?? term) <= term) return false
-    const call = new UnsubscribeCall(link, this.id, this.#services.deadline(undefined), partition)
-    call.promise.catch(() => {})
-    this.#services.router.submit(call, 0)
+    if (this.#moves?.link === link) {
+      this.#moves.partitions.push(partition)
+      return true
+    }
+    const partitions = [partition]
+    this.#moves = { link, partitions }
+    this.#services.scheduler.endOfTurn(() => {
+      this.#moves = undefined
+      const call = new UnsubscribeCall(link, this.id, this.#services.deadline(undefined), partitions)
+      call.promise.catch(() => {})
+      this.#services.router.submit(call, 0)
+    })
     return true
   }
 

@@ -9,7 +9,7 @@
  */
 
 import type { LargeValue } from '../../engine/engine.ts'
-import { ByteWriter } from '../../kernel/bytes.ts'
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
@@ -152,10 +152,12 @@ export class MessageHub {
     }
   }
 
-  unsubscribe({ op, requestId, results: w, outbox }: OperationContext): void {
+  unsubscribe({ op, body, requestId, results: w, outbox }: OperationContext): void {
     const subscription = this.#table.ofStream(outbox)?.get(op.subscription)
-    if (subscription !== undefined && op.flags & Flag.moved) this.handover.moved(subscription, op.partition)
-    else if (subscription !== undefined) this.#remove(subscription)
+    if (subscription !== undefined && op.flags & Flag.moved) {
+      const r = new ByteReader(body, op.valueStart, op.valueEnd)
+      this.handover.moved(subscription, new Set(Array.from({ length: op.count }, () => r.uint16())))
+    } else if (subscription !== undefined) this.#remove(subscription)
     writeResult(w, requestId, subscription === undefined ? Status.absent : Status.ok)
   }
 

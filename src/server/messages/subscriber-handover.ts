@@ -13,6 +13,7 @@
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
+import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { LeadObserver } from '../../replication/failover/roles.ts'
 import type { Replicator } from '../../replication/replicator.ts'
@@ -23,6 +24,7 @@ import { Signal } from '../../wire/messages.ts'
 
 export interface SubscriberHandoverPorts {
   readonly replicator: Replicator
+  readonly clock: Clock
   readonly scheduler: Scheduler
   readonly calls: NodeCalls | undefined
   /** Sends a signal to the partition's subscriptions that take part in handovers, and returns them. */
@@ -44,6 +46,7 @@ class Lead {
   earlierEpoch: number
   /** Whether the answer of the previous primary is awaited. */
   isHeld = false
+  opensAtMs = Number.POSITIVE_INFINITY
   end: { readonly epoch: number; readonly wasOpen: boolean; readonly subscriptions: Set<object> } | undefined
   timer: Timer | undefined
   finish = (): void => {}
@@ -90,10 +93,14 @@ export class SubscriberHandover implements LeadObserver {
     return lead?.isHeld === true && lead.end === undefined
   }
 
-  /** Opens a held partition after this time at the latest. Only the first call counts. */
+  /** Opens a held partition after this time at the latest. */
   openWithin(partition: number, ms: number): void {
     const lead = this.#leads.get(partition)
-    if (lead !== undefined) lead.timer ??= this.#ports.scheduler.after(ms, () => this.#release(lead))
+    const dueMs = this.#ports.clock.monotonicMs() + ms
+    if (lead === undefined || lead.opensAtMs <= dueMs) return
+    lead.opensAtMs = dueMs
+    lead.timer?.cancel()
+    lead.timer = this.#ports.scheduler.after(ms, () => this.#release(lead))
   }
 
   leadBegan(replica: Replica, formerPrimary: NodeIndex): void {
@@ -128,13 +135,10 @@ export class SubscriberHandover implements LeadObserver {
     this.#finishIfMoved(lead)
   }
 
-  /** Stops waiting for a subscription in one partition, or in all of them. */
-  moved(subscription: object, partition?: number): void {
+  /** Stops waiting for a subscription in some partitions, or in all of them. */
+  moved(subscription: object, partitions?: ReadonlySet<number>): void {
     for (const lead of this.#ending)
-      if (
-        (partition ?? lead.replica.partition) === lead.replica.partition &&
-        lead.end?.subscriptions.delete(subscription)
-      )
+      if (partitions?.has(lead.replica.partition) !== false && lead.end?.subscriptions.delete(subscription))
         this.#finishIfMoved(lead)
   }
 

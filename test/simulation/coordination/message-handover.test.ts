@@ -67,10 +67,13 @@ it('a frozen subscriber fails no publish in a handover, and only that subscriber
   const [quick, frozen] = [await subscribe('quick'), await subscribe('frozen')]
   cluster.clientHost('frozen').pause()
   await cluster.move(cluster.replicas()[1])
-  expect(await cluster.run(cluster.cache.publish('news', 1, { timeout: 200 }))).toBe(1)
+  const hurried = await cluster.connect()
+  void cluster.cache.publish('news', 0)
+  await cluster.time.advance(10)
+  expect(await cluster.run(hurried.publish('news', 1, { timeout: 200 }))).toBe(1)
   cluster.clientHost('frozen').resume()
   await cluster.time.advance(500)
-  expect([quick, frozen]).toEqual([[1], ['missed']])
+  expect([quick, frozen]).toEqual([[0, 1], ['missed']])
 })
 
 it('a subscriber whose connection breaks before the end of the term arrives has a gap', async () => {
@@ -106,6 +109,14 @@ describe('large messages', () => {
     const whole = (byte: number) => [byte, byte, MESSAGE_BYTES_MAX]
     expect(seen).toEqual(['a', whole(1), whole(2), 'b', whole(3), [4, 4, 65_537], 'c'])
     await expect(publish(large(0, MESSAGE_BYTES_MAX + 1))).rejects.toMatchObject({ code: 'VALUE_TOO_LARGE' })
+  })
+
+  it('count as a gap if the subscription is closed before their last piece', async () => {
+    const { cluster } = await start()
+    const seen: string[] = []
+    const subscription = await cluster.run(cluster.cache.subscribe('news', () => seen.push('message')))
+    await cluster.run(cluster.cache.publish('news', large(1)).then(() => subscription.close()))
+    expect([seen, subscription.gaps]).toEqual([[], 1])
   })
 
   it('are held once and within a budget for stalled subscribers, who alone lose some', async () => {
