@@ -15,6 +15,8 @@ import { existsSync, readFileSync } from 'node:fs'
 
 const INSTALLED = '../installed/cluster.yaml'
 const EXIT_USAGE = 1
+const ROLLBACK_HINT =
+  'If `helm status` says pending-rollback after this job, run `helm rollback` with the revision that `helm history` shows as deployed.'
 const PLACEHOLDERS = {
   NODE_SECRET: '0123456789abcdef'.repeat(4),
   ADMIN_HASH: `sha256:${'a'.repeat(64)}`,
@@ -32,10 +34,7 @@ const unknownVariables = variables.filter((name) => !(name in process.env))
 
 function fail(message) {
   console.error(`error: ${message.trim()}`)
-  if (installed !== undefined)
-    console.error(
-      'If `helm status` now says pending-rollback, run `helm rollback` with the revision that `helm history` shows as deployed.',
-    )
+  if (installed !== undefined) console.error(ROLLBACK_HINT)
   process.exit(1)
 }
 
@@ -43,7 +42,12 @@ function fail(message) {
 function ringcache(words, stdio = 'pipe') {
   const unknown = Object.fromEntries(unknownVariables.map((name) => [name, 'unknown']))
   const env = { ...unknown, ...process.env, ...PLACEHOLDERS }
-  const { status, stdout, stderr, error } = spawnSync('ringcache', words, { env, stdio, encoding: 'utf8' })
+  const { status, stdout, stderr, error } = spawnSync('ringcache', words, {
+    env,
+    stdio,
+    encoding: 'utf8',
+    maxBuffer: 2 ** 28,
+  })
   if (error !== undefined) fail(`the command ringcache cannot be run in this image: ${error.message}`)
   return { status, stdout, stderr }
 }
@@ -174,6 +178,8 @@ function applyEdits() {
 }
 
 function decommission() {
+  // The job cannot print this any more if its deadline ends it.
+  console.log(ROLLBACK_HINT)
   // The list is read again each time, because a pod that was still starting may have joined meanwhile.
   for (let [node] = leavingNodes(); node !== undefined; [node] = leavingNodes()) {
     const words = ['node', 'decommission', node.nodeId, '--wait', '--timeout', '30s']

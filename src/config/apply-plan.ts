@@ -19,7 +19,7 @@ export type Applied = Pick<ClusterConfig, 'access' | 'regions' | 'groups'>
 
 export interface LiveSettings {
   readonly rules: readonly AccessRuleMessage[]
-  /** The versions of the file's rules that the cluster has recorded as applied. They replace the earlier file's rules. */
+  /** The versions of the file's rules that the cluster has recorded as applied. Each counts like the earlier file's. */
   readonly recorded?: readonly (readonly AccessRuleMessage[])[]
   readonly regions: readonly RegionMessage[]
   readonly groups: readonly { readonly name: string; readonly factor: number }[]
@@ -56,7 +56,8 @@ function accessSteps(
 ): Step[] {
   // Keep the cluster's rules if the file has no rules, because removing them all would let every caller do everything.
   if (access.length === 0) return []
-  const versions = recorded.length > 0 ? recorded : [earlier?.access ?? rules]
+  const versions =
+    earlier === undefined && recorded.length > 0 ? recorded : [...recorded, earlier?.access ?? rules]
   const granted = grantsBeyond(united(versions.map((before) => grantsBeyond(access, before))), rules)
   const removed = united(versions.map((before) => grantsBeyond(before, access)))
   const revoked = grantsBeyond(removed, grantsBeyond(removed, rules))

@@ -27,7 +27,7 @@ export function applyCommand(): Command {
     .option('--since <file>', 'apply only the edits since this earlier version of the file')
     .option(
       '--recorded',
-      'compare the rules with those that the cluster has recorded as applied, if any, and record the new ones',
+      'also compare the rules with those that the cluster has recorded as applied, if any, and record the new ones',
     )
     .option('--dry-run', 'show what would change without changing it')
     .action(apply)

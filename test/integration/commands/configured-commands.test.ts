@@ -127,6 +127,20 @@ describe('cluster apply', () => {
     expect(await web.delete('absent')).toBe(false)
   })
 
+  it('with --recorded, undoes an edit that was applied without a record', async () => {
+    const [first, second] = [['read'], ['read', 'write']].map((permissions) => ({
+      ...SHOP,
+      access: [{ pattern: '*', permissions, roles: ['web'] }],
+    })) as [typeof SHOP, typeof SHOP]
+    await ringcache('cluster apply --recorded', first)
+    await ringcache('cluster apply', second)
+    const { stdout } = await ringcache(
+      `cluster apply --recorded --since ${fileWith('second', second)}`,
+      first,
+    )
+    expect(stdout).toBe('deny web to write, keys *\napplied\n')
+  })
+
   it('does not contact the cluster if the only change is added nodes', async () => {
     const nodes = [1, 2, 3].map((n) => ({ id: `node${n}`, address: `127.0.0.1:${PORT + n}` }))
     const regions = { carts: { write: 'behind' } }
