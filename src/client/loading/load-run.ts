@@ -179,7 +179,7 @@ export class LoadRun {
     } catch (error) {
       const isAborted = !this.#hasTimedOut && isCallersAbort(error, settings.options.signal)
       if (isAdmitted && !isAborted) breaker?.recordFailure(error)
-      const confirmedUpToRequest = await this.#release('failed')
+      const confirmedUpToRequest = await this.#release(isAborted ? 'end' : 'failed')
       return {
         ...failureOutcome(error),
         isAborted,

@@ -66,6 +66,22 @@ it('after one failure, only one other process loads', async () => {
   expect(loads).toHaveLength(2)
 })
 
+it('callers that abort their loads do not count as failures', async () => {
+  let count = 0
+  const { cluster, loads, calls } = await start((cache, query) => () => {
+    const caller = new AbortController()
+    const load = async () => {
+      const name = await query()
+      if (count++ < 2) caller.abort()
+      caller.signal.throwIfAborted()
+      return name
+    }
+    return cache.getOrSet('k', load, { signal: caller.signal })
+  })
+  await cluster.run(Promise.allSettled(calls.map((call) => call())))
+  expect(loads).toHaveLength(3)
+})
+
 it.for([
   ['staging:', true],
   ['production:', false],

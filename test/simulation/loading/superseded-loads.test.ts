@@ -124,8 +124,8 @@ describe('a loader that finds nothing', () => {
     expect(await slowestOf(() => undefined)).toBeLessThan(3 * (LOAD_MS + 3 * ROUND_TRIP_MS))
   })
 
-  it('shares its result only within its own process if it calls skip', async () => {
-    expect(await slowestOf(({ skip }) => skip())).toBeGreaterThan(4 * LOAD_MS)
+  it('lets other processes wait for three loads at most if it calls skip', async () => {
+    expect(await slowestOf(({ skip }) => skip())).toBeLessThan(3 * (LOAD_MS + 5 * ROUND_TRIP_MS))
   })
 })
 
