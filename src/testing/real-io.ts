@@ -34,6 +34,8 @@ export class RealIo {
   readonly #undecided = new Map<object, number>()
   readonly #real = new Map<object, { readonly sinceMs: number; readonly countBefore: number }>()
   #resourceCount = 0
+  /** The real timers that the process had before the current request. */
+  #idleTimers = timerCount(resources())
   #waitedMs = 0
   /** The due time of the most recently armed virtual timer. */
   lastDueMs = 0
@@ -48,16 +50,15 @@ export class RealIo {
    */
   isAwaited(): boolean {
     this.#decide()
+    let isAwaited = false
     for (const [call, { sinceMs, countBefore }] of this.#real) {
       const waitedMs = this.#waitedMs - sinceMs
-      const isOnlyListening =
-        countBefore === Number.POSITIVE_INFINITY &&
-        waitedMs >= LISTENER_MS &&
-        !resources().some((kind) => /^(TCPSocket|Connect|GetAddrInfo)/.test(kind))
-      if (isOnlyListening || (waitedMs >= DOUBT_MS && resources().length <= countBefore))
-        this.#real.delete(call)
+      if (waitedMs >= DOUBT_MS && resources().length <= countBefore) this.#real.delete(call)
+      else
+        isAwaited ||=
+          countBefore !== Number.POSITIVE_INFINITY || waitedMs < LISTENER_MS || this.#isRequestActive()
     }
-    return this.#real.size > 0
+    return isAwaited
   }
 
   /** Waits for `ms` of real time. */
@@ -95,10 +96,23 @@ export class RealIo {
    * The request has already begun, so the resources that it has added are unknown.
    */
   watchRequest(request: Promise<unknown>): void {
-    if (!resources().some((kind) => kind.startsWith('TCP'))) return
-    this.#real.set(request, { sinceMs: this.#waitedMs, countBefore: Number.POSITIVE_INFINITY })
-    const end = (): void => void this.#real.delete(request)
+    if (resources().some((kind) => kind.startsWith('TCP')))
+      this.#real.set(request, { sinceMs: this.#waitedMs, countBefore: Number.POSITIVE_INFINITY })
+    const end = (): void => {
+      this.#real.delete(request)
+      this.#idleTimers = timerCount(resources())
+    }
     request.then(end, end)
+  }
+
+  /** A request may wait for a file or a timer before it connects. */
+  #isRequestActive(): boolean {
+    const kinds = resources()
+    this.#idleTimers = Math.min(this.#idleTimers, timerCount(kinds))
+    return (
+      timerCount(kinds) > this.#idleTimers ||
+      kinds.some((kind) => /^(TCPSocket|Connect|GetAddrInfo|FSReq)/.test(kind))
+    )
   }
 
   #decide(): void {
@@ -118,4 +132,8 @@ export class RealIo {
 /** Returns the active resources of the process, except immediates, which `VirtualTime` uses itself. */
 function resources(): string[] {
   return process.getActiveResourcesInfo().filter((kind) => kind !== 'Immediate')
+}
+
+function timerCount(kinds: readonly string[]): number {
+  return kinds.filter((kind) => kind === 'Timeout').length
 }

@@ -165,6 +165,11 @@ describe('a real HTTP request to an application on a test cluster', () => {
     expect(waits.mock.calls.reduce((sum, [ms]) => sum + ms, 0)).toBeLessThan(100)
   })
 
+  it('may begin after a real timer', async () => {
+    const { cluster, visit } = await serving()
+    expect(await cluster.run(new Promise((resolve) => setTimeout(resolve, 200)).then(visit))).toBe('1')
+  })
+
   it('settles in run, also on a reused connection and across a failover', async () => {
     const { cluster, visit } = await serving()
     expect(await cluster.run(visit())).toBe('1')
