@@ -232,7 +232,7 @@ module.exports = {
       },
       to: {
         dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'],
-        dependencyTypesNot: ['npm-peer'],
+        pathNot: `^node_modules/(@types/)?(${Object.keys(require('./package.json').peerDependenciesMeta).join('|')})/`,
       },
     },
   ],

@@ -122,7 +122,9 @@ export class RequestRunner implements SessionHandlers {
   readonly #context: OperationContext
   /** Whether the last operation of the frame has its result, and is yet to be reported to `calls`. */
   #isLastUnreported = false
-  /** The operations of the present frame since the clock was last read. */
+  /** The operations of the present frame so far. */
+  #frameCount = 0
+  /** The operations since the clock was last read. */
   #uncheckedCount = 0
   /** When the client last sent a frame with many operations. */
   #batchMs = Number.NEGATIVE_INFINITY
@@ -426,7 +428,7 @@ export class RequestRunner implements SessionHandlers {
     const plane = this.#ports.dataPlane()
     if (plane !== undefined && firstIncomplete > 0) this.#writes.advanceWatermark(plane, firstIncomplete)
     this.calls.arrivedMs = arrivedMs
-    this.#uncheckedCount = 0
+    this.#frameCount = 0
   }
 
   /** Runs operations of the present request until the slice is over. */
@@ -436,9 +438,9 @@ export class RequestRunner implements SessionHandlers {
     this.#ports.dataPlane()?.replicator.selfFencing.refresh()
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.nextOperation()
+      if (++this.#frameCount === OPERATIONS_PER_CHECK) this.#batchMs = requests.arrivedMs
       if (++this.#uncheckedCount === OPERATIONS_PER_CHECK) {
         this.#uncheckedCount = 0
-        this.#batchMs = requests.arrivedMs
         this.#slice.check(OPERATIONS_PER_CHECK * OPERATION_MS_MIN)
       }
       const { requestId } = requests

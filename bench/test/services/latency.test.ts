@@ -1,10 +1,11 @@
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, it, vi } from 'vitest'
-import { folderForSuite } from '../../../test/support/runner/temporary-folder.ts'
+import { afterAll, expect, it, vi } from 'vitest'
 import { run } from '../../latency.ts'
 
-const folder = folderForSuite()
+const folder = mkdtempSync(join(tmpdir(), 'ringcache-latency-test-'))
+afterAll(() => rmSync(folder, { recursive: true }))
 
 it('bench latency measures calls beside long work, and draws them', async () => {
   const log = vi.spyOn(console, 'log').mockReturnValue()

@@ -85,7 +85,7 @@ const REFUSED: Case[] = [
   ['cache', 'set', "durability is 7; give 'one'", 'a', 1, { durability: 7n }],
   ['admin', 'getBigKeys', 'threshold is a bigint', { threshold: 7n }],
   ['cache', 'region', 'the name of a region must be a string', PROMISE],
-  ['cache', 'region', 'the options of a region are an object', 'users', new Set()],
+  ['cache', 'region', 'the options of a region are an object', 'users', new Set(['ttl'])],
   ['cache', 'generateKey', 'there is no key pattern 7', 7n],
   ['cache', 'getOrSet', 'key', Symbol('a'), load],
   ['cache', 'getOrSetMany', 'key', [null], load],

@@ -48,7 +48,7 @@ beforeEach(() => {
 describe('a value codec', () => {
   it('keeps no reference to a value that was rejected as too large', async () => {
     const { cache, run } = await openOwnCluster({ compression: false }, SINGLE_NODE)
-    const refused = cache.publish('c', garbage.watch(Buffer.alloc(MIB))).catch(({ code }) => code)
+    const refused = cache.publish('c', garbage.watch(Buffer.alloc(5 * MIB))).catch(({ code }) => code)
     expect(await run(refused)).toBe('VALUE_TOO_LARGE')
     expect(await garbage.kept()).toEqual([false])
   })

@@ -45,7 +45,10 @@ test('a cache of another version can be warmed, and is refused with advice where
     fs.writeFileSync(file, text.replace(/(?<=RELEASE_VERSION = ")[\d.]+/, '99.0.0'))
   }
   const other = await import('./other-version/dist/lib/index.js')
-  const config = { nodes: [{ id: 'node1', address: '127.0.0.1:21894', dataDir: 'none' }], log: { level: 'error' } }
+  const config = {
+    nodes: [{ id: 'node1', address: '127.0.0.1:21894', dataDir: 'none' }],
+    log: { level: 'error' },
+  }
   const node = await CacheNode.start({ config, nodeId: 'node1' })
   t.after(() => node.close())
   const cache = await other.connect({ nodes: ['127.0.0.1:21894'], connectTimeout: '60s', timeout: '30s' })

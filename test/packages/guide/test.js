@@ -14,7 +14,14 @@ import ts from 'typescript'
 
 const { RINGCACHE_CHECKOUT, RINGCACHE_TARBALL, RINGCACHE_CLIENT_TARBALL } = process.env
 const { startNode } = await import(`${RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`)
-const env = { ...process.env, PORT: '0', SESSION_SECRET: 's'.repeat(32), npm_config_audit: 'false', npm_config_ignore_scripts: 'true', npm_config_update_notifier: 'false' }
+const env = {
+  ...process.env,
+  PORT: '0',
+  SESSION_SECRET: 's'.repeat(32),
+  npm_config_audit: 'false',
+  npm_config_ignore_scripts: 'true',
+  npm_config_update_notifier: 'false',
+}
 const guide = path.join(RINGCACHE_CHECKOUT, 'docs', 'guide')
 const node = await startNode()
 after(() => node.close())
@@ -35,8 +42,13 @@ function programOf(example) {
   return ts.transpile(source, { module: 'esnext', target: 'es2022', experimentalDecorators: true })
 }
 
-const examples = fs.readdirSync(guide).filter((name) => name.endsWith('.md')).flatMap((name) => [...fs.readFileSync(path.join(guide, name), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)])
-const installing = examples.map(([, code]) => [/\/\/ needs: (.*)/.exec(code)?.[1], code]).filter(([command]) => command)
+const examples = fs
+  .readdirSync(guide)
+  .filter((name) => name.endsWith('.md'))
+  .flatMap((name) => [...fs.readFileSync(path.join(guide, name), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)])
+const installing = examples
+  .map(([, code]) => [/\/\/ needs: (.*)/.exec(code)?.[1], code])
+  .filter(([command]) => command)
 assert.ok(installing.length > 0)
 
 for (const [command, example] of installing)
@@ -47,10 +59,17 @@ for (const [command, example] of installing)
     await run('node example.mjs')
   })
 
-for (const present of ['@sentry/node@10', '@opentelemetry/api@1.9 @opentelemetry/sdk-trace-node@2', 'keyv@4 jose@5 pg@7 react@17'])
+for (const present of [
+  '@sentry/node@10',
+  '@opentelemetry/api@1.9 @opentelemetry/sdk-trace-node@2',
+  'keyv@4 jose@5 pg@7 react@17',
+])
   test(`both packages install beside ${present}`, async (t) => {
     const { cwd, run } = newApplication(t)
     await run(`npm install --package-lock-only ${present}`)
     await run(`npm install --package-lock-only ${RINGCACHE_TARBALL} ${RINGCACHE_CLIENT_TARBALL}`)
-    assert.match(fs.readFileSync(path.join(cwd, 'package-lock.json'), 'utf8'), /node_modules\/ringcache-client/)
+    assert.match(
+      fs.readFileSync(path.join(cwd, 'package-lock.json'), 'utf8'),
+      /node_modules\/ringcache-client/,
+    )
   })

@@ -101,7 +101,9 @@ for (const [name, start] of Object.entries({ Redis: startRedis, ringcache: start
       const chats = [await startChat(t, store.url), await startChat(t, store.url)]
       for (const { client } of chats) {
         const received = [[], []]
-        client.on('file', (from, bytes) => received[from].push(bytes.length)).on('report', (reply) => reply(received))
+        client
+          .on('file', (from, bytes) => received[from].push(bytes.length))
+          .on('report', (reply) => reply(received))
       }
       const sent = []
       const timer = setInterval(() => {
@@ -111,7 +113,10 @@ for (const [name, start] of Object.entries({ Redis: startRedis, ringcache: start
       await Promise.all([store.rollingRestart?.(), sleep(2000)]).finally(() => clearInterval(timer))
       for (const [from, { server }] of chats.entries()) {
         const reports = await server.timeout(PATIENCE_MS).emitWithAck('report')
-        assert.deepEqual(reports.map((received) => received[from]), [sent, sent])
+        assert.deepEqual(
+          reports.map((received) => received[from]),
+          [sent, sent],
+        )
       }
     })
 

@@ -296,6 +296,8 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     {},
     async (bench) => {
       const { cluster, cached, others } = await coherent(bench)
+      // Otherwise, the client may confirm the loss of its keys before the next primary asks about leases.
+      cluster.network.delay('app', primaryOf(cluster).nodeId, 50)
       const startMs = cluster.time.monotonicMs()
       handOver(cluster)
       await cluster.run(others.set('k', 'new'))

@@ -58,6 +58,7 @@ export class ReplicaNode {
   readonly host: SimulatedHost
   readonly options: NodeOptions
   readonly memory: MemoryAccount
+  readonly #work: WorkScheduler
   readonly #ports: ReplicaNodePorts
   readonly #dialed = new Map<string, FrameStream>()
   readonly #accepted = new Set<IncomingPeerStream>()
@@ -80,6 +81,7 @@ export class ReplicaNode {
     this.options = { ...SINGLE_NODE, ...options, nodeId: host.name }
     this.memory = new MemoryAccount(this.options.memoryLimitBytes)
     this.#ports = ports
+    this.#work = new WorkScheduler(host, host)
     ports.network.listen(address, host, (service, stream) => {
       if (service === 'cluster') return this.#accept(stream)
       return new ClientSession(
@@ -97,7 +99,7 @@ export class ReplicaNode {
           isStopping: () => false,
           hasMajority: () => true,
           calls: new CallMonitor({ clock: host, scheduler: host, log: silentLog }, 1),
-          work: new WorkScheduler(host, host),
+          work: this.#work,
           sends: new SendScheduler(host),
           relay: {
             isSelf: () => false,
@@ -132,6 +134,7 @@ export class ReplicaNode {
         scheduler: this.host,
         log: this.#ports.log ?? silentLog,
         memory: this.memory,
+        work: this.#work,
         uncompress: (stored) => stored,
         options: this.options,
         brokenRules: this.#ports.brokenRules,
