@@ -24,8 +24,8 @@ export class Messaging implements RouterListener {
   readonly publisher: Publisher
   readonly #services: MessagingServices
   readonly #subscriptions = new Map<number, OpenSubscription>()
-  /** The pieces of the large message that each node is sending, and the id of its subscription. */
-  readonly #pieces = new Map<Link, { readonly id: number | undefined; readonly pieces: Uint8Array[] }>()
+  /** The pieces of the large message that each node is sending. */
+  readonly #pieces = new Map<Link, Uint8Array[]>()
   #nextId = 1
   /** Reused for each message. */
   readonly #message: ReceivedMessage = {
@@ -65,8 +65,7 @@ export class Messaging implements RouterListener {
     const subscription = this.#subscriptions.get(id)
     if (subscription === undefined) return
     this.#subscriptions.delete(id)
-    const isReceiving = [...this.#pieces.values()].some((message) => message.id === id)
-    subscription.inbox.end(isReceiving || subscription.registration.isInterrupted)
+    subscription.inbox.end(subscription.registration.isInterrupted)
     await subscription.registration.end()
   }
 
@@ -107,16 +106,13 @@ export class Messaging implements RouterListener {
   #onSignal(link: Link, registration: Registration | undefined, bytes: Uint8Array): void {
     const { partition, term, codec: signal, valueStart, valueEnd } = this.#message
     if (signal === Signal.piece) {
-      const pieces = [
-        ...(this.#pieces.get(link)?.pieces ?? []),
-        new Uint8Array(bytes.subarray(valueStart, valueEnd)),
-      ]
+      const pieces = [...(this.#pieces.get(link) ?? []), new Uint8Array(bytes.subarray(valueStart, valueEnd))]
       if (valueStart === valueEnd || pieces.reduce((sum, { length }) => sum + length, 0) > MESSAGE_BYTES_MAX)
         throw new CacheError(
           'PROTOCOL_ERROR',
           `node ${link.name} sent the pieces of a message in wrong sizes`,
         )
-      this.#pieces.set(link, { id: registration?.id, pieces })
+      this.#pieces.set(link, pieces)
       return
     }
     const epoch = new ByteReader(bytes, valueStart, valueEnd).uint32()
@@ -126,7 +122,7 @@ export class Messaging implements RouterListener {
 
   /** Inserts the node's pieces before the value of `#message`. Returns the bytes that its offsets refer to. */
   #joinPieces(link: Link, bytes: Uint8Array): Uint8Array {
-    const pieces = this.#pieces.get(link)?.pieces
+    const pieces = this.#pieces.get(link)
     if (pieces === undefined) return bytes
     this.#pieces.delete(link)
     const { valueStart, valueEnd } = this.#message

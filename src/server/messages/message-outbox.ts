@@ -111,7 +111,7 @@ export class MessageOutbox {
 
   /**
    * Sends the waiting messages ahead of a response. A client may unsubscribe as soon as its PUBLISH is answered, and
-   * must have its own message by then. Of a large message it has the first piece, so it can report the loss.
+   * must have its own message by then. Only a large message, and those behind it, may arrive later.
    */
   flush(): void {
     if (this.#queue.length === 0 || this.#isBlocked) return

@@ -111,14 +111,6 @@ describe('large messages', () => {
     await expect(publish(large(0, MESSAGE_BYTES_MAX + 1))).rejects.toMatchObject({ code: 'VALUE_TOO_LARGE' })
   })
 
-  it('count as a gap if the subscription is closed before their last piece', async () => {
-    const { cluster } = await start()
-    const seen: string[] = []
-    const subscription = await cluster.run(cluster.cache.subscribe('news', () => seen.push('message')))
-    await cluster.run(cluster.cache.publish('news', large(1)).then(() => subscription.close()))
-    expect([seen, subscription.gaps]).toEqual([[], 1])
-  })
-
   it('are held once and within a budget for stalled subscribers, who alone lose some', async () => {
     const { cluster, subscribe, publish } = await start({ memoryLimitBytes: 128 * 2 ** 20 })
     const [reader, stalled] = [
