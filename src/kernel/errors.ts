@@ -167,7 +167,7 @@ export class CacheError extends Error {
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(withoutPasswords(message), details.cause === undefined ? undefined : { cause: details.cause })
     this.code = code
-    this.node = details.node
+    this.node = details.node && withoutPasswords(details.node)
     this.key = cut(details.key, KEY_SHOWN_MAX)
     this.operation = details.operation
     this.done = details.done

@@ -24,6 +24,8 @@ const realTimeout: typeof setTimeout = setTimeout
 const DOUBT_MS = 3000
 /** A server that only listens holds the simulation back for this long, in which a request can begin to connect. */
 const LISTENER_MS = 20
+/** A new real timer extends that only so far, because it may be the deadline of the test. */
+const TIMER_MS = 500
 
 export class RealIo {
   readonly #virtualClock: Clock
@@ -56,7 +58,9 @@ export class RealIo {
       if (waitedMs >= DOUBT_MS && resources().length <= countBefore) this.#real.delete(call)
       else
         isAwaited ||=
-          countBefore !== Number.POSITIVE_INFINITY || waitedMs < LISTENER_MS || this.#isRequestActive()
+          countBefore !== Number.POSITIVE_INFINITY ||
+          waitedMs < LISTENER_MS ||
+          this.#isRequestActive(waitedMs)
     }
     return isAwaited
   }
@@ -106,11 +110,11 @@ export class RealIo {
   }
 
   /** A request may wait for a file or a timer before it connects. */
-  #isRequestActive(): boolean {
+  #isRequestActive(waitedMs: number): boolean {
     const kinds = resources()
     this.#idleTimers = Math.min(this.#idleTimers, timerCount(kinds))
     return (
-      timerCount(kinds) > this.#idleTimers ||
+      (waitedMs < TIMER_MS && timerCount(kinds) > this.#idleTimers) ||
       kinds.some((kind) => /^(TCPSocket|Connect|GetAddrInfo|FSReq)/.test(kind))
     )
   }

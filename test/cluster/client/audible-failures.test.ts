@@ -2,6 +2,7 @@
 
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
+import { inspect } from 'node:util'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { withoutPasswords } from '../../../src/kernel/errors.ts'
@@ -41,7 +42,7 @@ it.for([true, false])(
 it.for(['app:secret', ':secret', 'app:p@ss/secret', 'ada@example.com:secret'])(
   'an error hides the password in redis://%s@',
   async (user) => {
-    const message = await connect({ nodes: [`redis://${user}@127.0.0.1:7401`] }).catch(String)
+    const message = await connect({ nodes: [`redis://${user}@127.0.0.1:7401`] }).catch(inspect)
     expect(message).toContain(':***@127.0.0.1:7401')
     expect(message).not.toContain('secret')
   },

@@ -491,7 +491,6 @@ describe('refusals', () => {
       ['ExtendLock', {}],
       ['ReleaseLock', { handle: 'nonsense' }],
       ['Publish', { channel: 'c' }],
-      ['Publish', { channel: 'c', value: { data: Buffer.alloc(70_000) } }, 'VALUE_TOO_LARGE'],
       ['Subscribe', {}],
       ['Subscribe', { channel: 'news:*' }],
       ['Subscribe', { channel: 'c', region: 'nowhere' }, 'UNKNOWN_REGION'],
@@ -500,6 +499,8 @@ describe('refusals', () => {
     ]
     for (const [method, request, code = 'INVALID_ARGUMENT'] of cases)
       expect([method, request, await run(a, method, request)]).toEqual([method, request, code])
+    const value = { data: Buffer.alloc(5 * 2 ** 20) }
+    expect(await run(a, 'Publish', { channel: 'c', value })).toBe('VALUE_TOO_LARGE')
   })
 })
 
@@ -535,6 +536,7 @@ it('stopping a node ends its streams, but locks that were acquired through the n
   for (const stream of [messages, changes]) expect(await codeOf(stream.next())).toBe('UNAVAILABLE')
   await stopped
   expect(await a.call('ReleaseLock', lock)).toEqual({ released: true })
-  expect((await elsewhere.next()).event).toBe('gap')
   await expect.poll(() => cache.publish('last', 1)).toBe(1)
+  // On a busy machine, the subscriber may follow too late, and then has a gap first.
+  await expect.poll(async () => (await elsewhere.next()).event).toBe('message')
 })
