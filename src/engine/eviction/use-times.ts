@@ -20,6 +20,9 @@ import type { Region } from '../region.ts'
 /** Once a batch has this many reads, it takes only those whose known use is twice as old as usual, and older than BUSY_LAG_MS_MIN. */
 const BUSY_BATCH_READS = 4096
 const BUSY_LAG_MS_MIN = 1000
+/** The order of a region that has evicted nothing is worth less. From this many reads on, ROOMY_LAG_MS applies to it. */
+const ROOMY_BATCH_READS = 256
+const ROOMY_LAG_MS = 600_000
 const EARLY_REPORT_READS = 2048
 const UNSENT_READS_MAX = 8192
 /** A read is reported if the known use is older than this share of the age of the region's coldest entry. */
@@ -87,9 +90,7 @@ export class UseTimes {
     if (region.useLagSetMs !== this.#batchMs) this.#setLag(region)
     const p = this.#catalog.partitionOf(e)
     const clockMs = p.clock.nowMs(this.#batchMs)
-    const lagMs =
-      this.#batchReads < BUSY_BATCH_READS ? region.useLagMs : Math.max(BUSY_LAG_MS_MIN, 2 * region.useLagMs)
-    if (!isDue && clockMs - this.lastMs(e) <= lagMs) return
+    if (!isDue && clockMs - this.lastMs(e) <= this.#lagMs(region)) return
     this.#raise(e, p, clockMs)
     this.#batchReads++
     if (++this.#unsentReads === EARLY_REPORT_READS) this.reportEarly()
@@ -145,6 +146,11 @@ export class UseTimes {
     this.#table.setLastUse(e, duration)
     p.lastReadMs = Math.max(p.lastReadMs, usedMs)
     this.changes++
+  }
+
+  #lagMs({ evicted, useLagMs }: Region): number {
+    if (evicted === 0 && this.#batchReads >= ROOMY_BATCH_READS) return ROOMY_LAG_MS
+    return this.#batchReads < BUSY_BATCH_READS ? useLagMs : Math.max(BUSY_LAG_MS_MIN, 2 * useLagMs)
   }
 
   #setLag(region: Region): void {

@@ -53,7 +53,7 @@ describe('a new primary', () => {
   it('keeps all entries that were read in one large burst', async () => {
     const cluster = await start({ maxEntries: 10_000 })
     const read = keysOf(9000, 'read')
-    await cluster.fill(read, 1)
+    await cluster.fill(['evicted', ...read], 1)
     await cluster.time.advance(1000)
     await cluster.fill(keysOf(1000), 1)
     await cluster.time.advance(1000)
