@@ -18,7 +18,7 @@ export function chart(title: string, subjects: readonly string[], rows: readonly
     `<path d="M${x1} ${y}H${x2}" stroke="${COLOURS[subject]}" stroke-width="7" stroke-linecap="${subject === 0 ? 'round' : 'square'}"/>`
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${bottom + 30}" font-family="sans-serif" font-size="13">`,
-    `<rect width="100%" height="100%" fill="#fff"/><text x="10" y="22" font-weight="bold">${title}</text>`,
+    `<title>${title}</title><rect width="100%" height="100%" fill="#fff"/><text x="10" y="22" font-weight="bold">${title}</text>`,
     ...subjects.map(
       (name, i) =>
         `${mark(LEFT + 130 * i, LEFT + 130 * i + 12, 44, i)}<text x="${LEFT + 130 * i + 22}" y="48">${name}</text>`,
