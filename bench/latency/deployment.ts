@@ -42,7 +42,7 @@ async function startRingcache(setup: Setup, hasSnapshots: boolean): Promise<Depl
     replication: { partitions: 64, factor: copies },
     memory: { limit: `${memoryMb}mb` },
     regions: { default: {}, extra: {} },
-    snapshots: { interval: hasSnapshots ? '20s' : '7d' },
+    snapshots: { interval: hasSnapshots ? '30s' : '7d' },
     backup: { storage: { type: 'directory', path: 'backups' } },
     maintenance: {
       schedule: '0 3 29 2 *',

@@ -49,6 +49,11 @@ export async function ringcacheWork(setup: Setup): Promise<Works> {
     Number(new RegExp(`^ringcache_${name}\\S* (.*)`, 'm').exec(await scrape())?.[1])
   const untilSnapshot = (isWriting: number): Promise<void> =>
     until(async () => (await metric('snapshot_writing')) === isWriting, isWriting ? 100 : 1000)
+  const untilSaved = async (): Promise<void> => {
+    const changedMs = Date.now()
+    await extra.set('changed', changedMs)
+    await until(async () => 1000 * (await metric('snapshot_last_timestamp_seconds')) > changedMs, 1000)
+  }
   const setAndGet = (bytes: number) => () =>
     extra.set('large', randomValue(bytes)).then(() => extra.get('large'))
   return {
@@ -112,10 +117,15 @@ export async function ringcacheWork(setup: Setup): Promise<Works> {
     handover: { run: () => admin.failoverNode('node1', 'node2').then(() => admin.failbackNode('node1')) },
     repair: { run: () => sleep(1000).then(() => admin.checkSafe({ wait: true })) },
     snapshot: {
-      prepare: () =>
-        untilSnapshot(0)
-          .then(() => write(cache, entries / 2))
-          .then(() => untilSnapshot(1)),
+      // The measured snapshot must have the same content in each run. One earlier snapshot saves the rest of the fill,
+      // and the next is so short that it leaves time to write the extra entries.
+      async prepare() {
+        await untilSnapshot(0)
+        await untilSaved()
+        await untilSaved()
+        await writeExtra()
+        await untilSnapshot(1)
+      },
       run: () =>
         untilSnapshot(0).then(async () => ({
           workedMs: 1000 * (await metric('snapshot_last_duration_seconds')),
