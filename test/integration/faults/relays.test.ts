@@ -1,8 +1,9 @@
 /** Tests clients of real node processes that have one address, and cannot reach those that the nodes advertise. */
 
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
-import { connect as connectPlain } from 'node:net'
+import { type AddressInfo, connect as connectPlain, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -164,6 +165,36 @@ describe.for(['no TLS', 'client certificates', 'TLS and tokens'] as const)('with
         .poll(() => command('metrics show'), { interval: 200 })
         .not.toMatch(/^ringcache_relay_tunnels\S* \d\d/m)
     })
+
+  it('lets no late write undo a later one when it leads to another node', async () => {
+    const pairs: { near: Socket; far: Socket; delayed?: Buffer[] }[] = []
+    let target = nodes.listenAddresses[0] as string
+    const balancer = createServer((near) => {
+      const far = connectPlain(Number(target.split(':')[1]), '127.0.0.1')
+      const pair: (typeof pairs)[number] = { near, far }
+      near.on('data', (data: Buffer) => pair.delayed?.push(data) ?? far.write(data)).on('error', () => {})
+      far.on('data', (data) => near.write(data)).on('error', () => {})
+      pairs.push(pair)
+    })
+    onTestFinished(() => {
+      balancer.close()
+      for (const { near, far } of pairs) for (const socket of [near, far]) socket.destroy()
+    })
+    await once(balancer.listen(0, '127.0.0.1'), 'listening')
+    const { port } = balancer.address() as AddressInfo
+    await using cache = await connect({ ...options, nodes: [`127.0.0.1:${port}`] })
+    await Promise.all(KEYS.map((key) => cache.set(key, 'first')))
+
+    const abandoned = [...pairs]
+    for (const pair of abandoned) pair.delayed = []
+    target = nodes.listenAddresses[1] as string
+    await Promise.allSettled(KEYS.map((key) => cache.set(key, 'old', { timeout: 300 })))
+    for (const { near } of abandoned) near.destroy()
+    await Promise.all(KEYS.map((key) => cache.set(key, 'new')))
+    for (const { far, delayed = [] } of abandoned) far.end(Buffer.concat(delayed))
+    await expect.poll(() => abandoned.every(({ far }) => far.destroyed)).toBe(true)
+    expect(new Set(await cache.mget(KEYS))).toEqual(new Set(['new']))
+  })
 
   it('serves the Redis proxy', async () => {
     await command('region create redis-0')
