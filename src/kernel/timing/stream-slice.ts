@@ -19,10 +19,20 @@ export class StreamSlice {
   #usedMs = 0
   #checkedMs = Number.NEGATIVE_INFINITY
 
-  constructor(work: WorkScheduler, kind: WorkKind, resume: () => void) {
+  /**
+   * @param resumesLater whether the frames arrive only after `resume` has returned. The scheduler cannot time them then,
+   * so the step counts as long as the stream's last slice. Otherwise it would seem free, and get nearly every turn.
+   */
+  constructor(
+    work: WorkScheduler,
+    kind: WorkKind,
+    resume: () => void,
+    { resumesLater = false }: { readonly resumesLater?: boolean } = {},
+  ) {
     this.#work = work
     this.#kind = kind
     const step = (): boolean => {
+      if (resumesLater) work.charge(this.#usedMs)
       this.isOver = false
       this.#usedMs = 0
       this.#isScheduled = true

@@ -149,6 +149,11 @@ export class WorkScheduler {
     return Math.max(this.#steppedMs, this.clock.monotonicMs()) >= this.#sliceEndMs
   }
 
+  /** Adds work that ran outside the scheduler to the running slice. The limit leaves out pauses of the process. */
+  charge(ms: number): void {
+    this.#steppedMs += Math.min(SLICE_MS_MAX, ms)
+  }
+
   #enqueue(kind: WorkKind, runnable: Runnable): void {
     let group = this.#groups.find((one) => one.kind === kind)
     if (group === undefined) {

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { every } from '../../../src/kernel/scheduler.ts'
+import { StreamSlice } from '../../../src/kernel/timing/stream-slice.ts'
 import {
   CAN_WAIT,
   SLICE_MS,
@@ -71,3 +72,34 @@ it('lets a call wait for one slice at most and starves no task, whatever work th
 it('does not let unhurried work slow down other work', async () => {
   expect((await run([CAN_WAIT, UNHURRIED], 'few')).shares[0]).toBeGreaterThan(CAN_WAIT / 2)
 })
+
+it.for([0.3, 2, 8])(
+  'a stream whose frames of %d ms follow its step leaves half of the time to calls',
+  async (frameMs) => {
+    const time = new VirtualTime()
+    const host = new SimulatedHost('node', time)
+    const cpu = new SimulatedCpu(host, time)
+    const work = new WorkScheduler(host, host)
+    const receive = (): void => {
+      slice.begin(host.monotonicMs())
+      while (!slice.isOver) {
+        cpu.spend(frameMs)
+        slice.check(0)
+      }
+    }
+    const slice: StreamSlice = new StreamSlice(work, 'replication', () => host.endOfTurn(receive), {
+      resumesLater: true,
+    })
+    let callsMs = 0
+    const call = (): boolean => {
+      work.recordCall(host.monotonicMs(), true)
+      cpu.spend(STEP_MS)
+      callsMs += STEP_MS
+      return true
+    }
+    work.task('scan', call, () => URGENT).wake()
+    host.nextTurn(receive)
+    await time.advance(RUN_MS)
+    expect(callsMs / RUN_MS).toBeCloseTo(0.5, 1)
+  },
+)
