@@ -7,6 +7,7 @@
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { ROLE_TAG } from '../kernel/role-tags.ts'
+import { VISITED_PER_STEP } from '../kernel/timing/work-scheduler.ts'
 import type { Catalog } from './catalog.ts'
 import { type EntryIndex, type EntryTable, NO_LOCATION } from './entry-table.ts'
 import type { MemoryLog } from './memory-log.ts'
@@ -94,11 +95,15 @@ export class EntryTags {
     })
   }
 
-  /** Returns one page of the entries that carry the tag, from the partition's tag index and without duplicates. */
+  /**
+   * Returns one page of the entries that carry the tag, from the partition's tag index and without duplicates. A page
+   * without a `limit` is one step of long work. With a `limit`, the search goes further to find that many entries.
+   */
   find(p: Partition, regionId: number, tag: Uint8Array, from: number, limit: number): TaggedPage {
     const found = new Set<EntryIndex>()
     let work = 1
-    const next = p.tags?.some(this.hash(regionId, tag, 0, tag.length), from, (e) => {
+    const sortedMax = Number.isFinite(limit) ? Number.POSITIVE_INFINITY : VISITED_PER_STEP
+    const next = p.tags?.some(this.hash(regionId, tag, 0, tag.length), from, sortedMax, (e) => {
       work++
       if (this.holds(p, e) && this.carries(e, regionId, tag)) found.add(e)
       return found.size >= limit

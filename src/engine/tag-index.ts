@@ -9,20 +9,26 @@
  * leaf's unsorted tail. The tail is merged into the runs once it reaches a sixteenth of the leaf's size.
  *
  * Removing an entry leaves its pairs in the index, so callers must check each entry that the index returns. Once half
- * of the pairs may be outdated, each leaf drops its outdated pairs in its next merge.
+ * of the pairs may be outdated, additions pay for one pass over all pairs, a few at a time. The pass marks the outdated
+ * pairs, and the next merge of their leaf drops them.
  */
 
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
+import { VISITED_PER_STEP } from '../kernel/timing/work-scheduler.ts'
 import { ENTRY_BITS, type EntryIndex } from './entry-table.ts'
 
 const HASH_SHIFT = 6
 const ENTRIES = 2 ** ENTRY_BITS
 /** The bit that marks a word as a tag, which starts a run of entry numbers. */
 const TAG = 0x8000_0000
+/** The bit that marks an entry number as outdated. */
+const OUTDATED = 0x4000_0000
+/** One step of the pass over all pairs runs after this many additions. The index grows by an eighth during the pass. */
+const ADDITIONS_PER_STEP = VISITED_PER_STEP / 8
 const TAIL_MIN = 16
 const TAIL_SHIFT = 4
 /** A leaf is split when it holds more than this many (tag, entry) pairs. */
-export const LEAF_PAIRS_MAX: number = 4096
+const LEAF_PAIRS_MAX = 4096
 /** The cursor value that means that there are no more entries. It is higher than any entry number. */
 export const TAGGED_END: number = ENTRIES
 
@@ -50,8 +56,6 @@ class Leaf {
   /** The newest pairs, which are unsorted and not yet merged into `runs`. */
   readonly tail: Float64Array
   waiting = 0
-  /** Whether the next merge of this leaf must drop the pairs whose entry is gone or no longer carries the tag. */
-  isDirty = false
 
   constructor(first: number, runs: Uint32Array, pairs: number, oldTail?: Float64Array) {
     this.first = first
@@ -90,7 +94,9 @@ export class TagIndex {
   /** The number of pairs in the `runs` of all leaves. */
   #pairs = 0
   #dead = 0
-  #dirtyLeaves = 0
+  #additions = 0
+  /** The pair at which the search for outdated pairs continues, or undefined if no search is under way. */
+  #uncheckedFrom: number | undefined
 
   constructor(memory: MemoryAccount, space: MergeSpace, carries: CarriesHash) {
     this.#memory = memory
@@ -108,16 +114,14 @@ export class TagIndex {
     const at = this.#leafOf(pair)
     const leaf = this.#leaves[at] as Leaf
     leaf.tail[leaf.waiting++] = pair
-    if (leaf.waiting < leaf.tail.length) return
-    if (this.#dirtyLeaves === 0 && this.#dead * 2 > this.#pairs + leaf.waiting) {
-      for (const one of this.#leaves) one.isDirty = true
-      this.#dirtyLeaves = this.#leaves.length
+    if (leaf.waiting === leaf.tail.length) this.#merge(at)
+    if (++this.#additions < ADDITIONS_PER_STEP) return
+    this.#additions = 0
+    if (this.#uncheckedFrom === undefined && this.#dead * 2 > this.#pairs) {
+      this.#uncheckedFrom = 0
       this.#dead = 0
     }
-    this.#merge(at)
-    // Also remove the outdated pairs from one other leaf. Without this step, a leaf would be cleaned only when it gets
-    // new pairs, so a leaf whose tags are no longer used would never be cleaned.
-    if (this.#dirtyLeaves > 0) this.#merge(this.#leaves.findIndex(({ isDirty }) => isDirty))
+    if (this.#uncheckedFrom !== undefined) this.#uncheckedFrom = this.#markOutdated(this.#uncheckedFrom)
   }
 
   /**
@@ -130,23 +134,33 @@ export class TagIndex {
 
   /**
    * Calls `visit` for the entries that may carry the tag, starting at entry `from`, until `visit` returns true. Each
-   * call of `some` covers only one leaf of the index. The same entry may be visited twice.
+   * call of `some` covers at most one leaf of the index. The same entry may be visited twice.
+   * @param sortedMax the most entries to visit, besides those of the leaf's unsorted tail
    * @returns the `from` for the next call, or TAGGED_END if no entries remain. If `visit` returned true, `from` is
    * returned unchanged.
    */
-  some(tagHash: number, from: EntryIndex, visit: (e: EntryIndex) => boolean): EntryIndex {
+  some(tagHash: number, from: EntryIndex, sortedMax: number, visit: (e: EntryIndex) => boolean): EntryIndex {
     const bits = hashBits(tagHash)
     const base = bits * ENTRIES
     const index = this.#leafOf(base + from)
     const leaf = this.#leaves[index] as Leaf
     const { runs, tail, waiting } = leaf
-    for (let at = leaf.find(TAG + bits) + 1; at < runs.length && (runs[at] as number) < TAG; at++)
-      if ((runs[at] as number) >= from && visit(runs[at] as number)) return from
+    let end = Math.min(TAGGED_END, (this.#leaves[index + 1]?.first ?? Number.POSITIVE_INFINITY) - base)
+    let left = sortedMax
+    for (let at = leaf.find(TAG + bits) + 1; at < runs.length && (runs[at] as number) < TAG; at++) {
+      const e = runs[at] as number
+      if (e < from || e >= OUTDATED) continue
+      if (left-- === 0) {
+        end = e
+        break
+      }
+      if (visit(e)) return from
+    }
     for (let i = 0; i < waiting; i++) {
       const e = (tail[i] as number) - base
-      if (e >= from && e < ENTRIES && visit(e)) return from
+      if (e >= from && e < end && visit(e)) return from
     }
-    return Math.min(TAGGED_END, (this.#leaves[index + 1]?.first ?? Number.POSITIVE_INFINITY) - base)
+    return end
   }
 
   close(): void {
@@ -164,19 +178,35 @@ export class TagIndex {
   }
 
   /**
-   * Merges a leaf's unsorted new pairs into its sorted pairs, and drops duplicates. If `isDirty` is set, also drops the
-   * pairs whose entry is gone or no longer carries the tag.
+   * Checks a few pairs from the pair `from` on, and marks those whose entry is gone or no longer carries the tag. A check
+   * reads the entry's record, so checking a whole leaf would take milliseconds.
+   * @returns the next pair to check, or undefined after the last leaf
    */
+  #markOutdated(from: number): number | undefined {
+    const index = this.#leafOf(from)
+    const { runs } = this.#leaves[index] as Leaf
+    let left = VISITED_PER_STEP
+    for (let at = 0, bits = 0; at < runs.length; at++) {
+      const word = runs[at] as number
+      if (word >= TAG) bits = word - TAG
+      if (word >= OUTDATED || bits * ENTRIES + word < from) continue
+      if (left-- === 0) return bits * ENTRIES + word
+      if (!this.#carries(word, bits)) runs[at] = OUTDATED + word
+    }
+    const next = this.#leaves[index + 1]?.first
+    this.#merge(index)
+    return next
+  }
+
+  /** Merges a leaf's unsorted new pairs into its sorted pairs, and drops duplicates and the pairs marked as outdated. */
   #merge(index: number): void {
     const leaf = this.#leaves[index] as Leaf
     const old = leaf.runs
-    const carries = leaf.isDirty ? this.#carries : undefined
     const runs = this.#space.take(old.length + 2 * leaf.waiting + 1)
     let [length, pairs, last, split] = [0, 0, 0, 0]
     const half = leaf.pairs > LEAF_PAIRS_MAX ? leaf.pairs >>> 1 : -1
     const append = (tag: number, e: EntryIndex): void => {
       if (tag === last && runs[length - 1] === e) return
-      if (carries !== undefined && !carries(e, tag - TAG)) return
       if (pairs === half) split = length
       if (tag !== last || pairs === half) runs[length++] = last = tag
       runs[length++] = e
@@ -188,8 +218,9 @@ export class TagIndex {
       for (; at < old.length; at++) {
         const word = old[at] as number
         if (word >= TAG) tag = word
-        else if (tag > endTag || (tag === endTag && word > endEntry)) return
-        else append(tag, word)
+        if (word >= OUTDATED) continue
+        if (tag > endTag || (tag === endTag && word > endEntry)) return
+        append(tag, word)
       }
     }
     for (const pair of leaf.tail.subarray(0, leaf.waiting).sort()) {
@@ -211,7 +242,6 @@ export class TagIndex {
     const [old] = this.#leaves.splice(index, 1, ...leaves)
     const bytes = leaves.reduce((sum, leaf) => sum + leaf.bytes, -(old?.bytes ?? 0))
     this.#pairs += leaves.reduce((sum, leaf) => sum + leaf.pairs, -(old?.pairs ?? 0))
-    if (old?.isDirty === true) this.#dirtyLeaves--
     this.#bytes += bytes
     this.#memory.add('engine', bytes)
   }

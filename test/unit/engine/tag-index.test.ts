@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { hashBits, LEAF_PAIRS_MAX, MergeSpace, TAGGED_END, TagIndex } from '../../../src/engine/tag-index.ts'
+import { hashBits, MergeSpace, TAGGED_END, TagIndex } from '../../../src/engine/tag-index.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
 
@@ -30,8 +30,8 @@ describe('the tag index', () => {
       const found: number[] = []
       for (let from = 0; from < TAGGED_END; ) {
         const before = found.length
-        from = index.some(tag, from, (e) => found.push(e) < 0)
-        expect(found.length - before).toBeLessThan(1.25 * LEAF_PAIRS_MAX)
+        from = index.some(tag, from, 100, (e) => found.push(e) < 0)
+        expect(found.length - before).toBeLessThan(400)
       }
       const current = new Set(found.filter((e) => held.get(e) === tag))
       expect(current).toEqual(new Set([...held].filter(([, of]) => of === tag).map(([e]) => e)))
@@ -51,4 +51,31 @@ describe('the tag index', () => {
     for (let e = 0; e < 20_000; e++) index.add(HASH_STEP, e)
     expect(index.bytes).toBeLessThan(100_000)
   })
+
+  it.each([1, 50, 100_000])(
+    'checks few entries in each addition and stays small, while entries with %i tags in all are replaced',
+    (tagCount) => {
+      const random = new SeededRandom(tagCount)
+      const held = new Map<number, number>()
+      let checks = 0
+      const index = new TagIndex(new MemoryAccount(2 ** 30), new MergeSpace(), (e, bits) => {
+        checks++
+        return held.get(e) === bits
+      })
+      let [checksMax, bytesMax, filledBytes] = [0, 0, 0]
+      for (let e = 0; e < 120_000; e++) {
+        if (held.delete(e - 20_000)) index.removed(1)
+        const bits = Math.floor(uniform(random) * tagCount)
+        held.set(e, bits)
+        checks = 0
+        index.add(bits * HASH_STEP, e)
+        checksMax = Math.max(checksMax, checks)
+        bytesMax = Math.max(bytesMax, index.bytes)
+        if (e === 20_000) filledBytes = index.bytes
+      }
+      expect(checksMax).toBeGreaterThan(0)
+      expect(checksMax).toBeLessThanOrEqual(128)
+      expect(bytesMax).toBeLessThan(2.5 * filledBytes)
+    },
+  )
 })
