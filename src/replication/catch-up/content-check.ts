@@ -34,9 +34,10 @@ export interface ComparedSlice extends Slice {
 }
 
 export const HASH_SPACE_SIZE: number = 2 ** 32
-/** All replicas must end a slice at the same entry, so these two limits are part of the protocol. */
-const SLICE_ENTRIES = 1024
-const SLICE_BYTES = 1024 * 1024
+/** All replicas must end a slice at the same entry, so these limits are part of the protocol. */
+const LONG_SLICE = { entries: 1024, bytes: 1024 * 1024 } as const
+/** A slice is one step on each replica, so it is short while calls arrive. */
+const SHORT_SLICE = { entries: 128, bytes: 128 * 1024 } as const
 const ANSWER_TIMEOUT_MS = 2000
 
 export class ContentCheck {
@@ -55,14 +56,15 @@ export class ContentCheck {
    * @throws CacheError UNAVAILABLE if a replica is not at the primary's log position
    */
   async compare(partition: number, fromHash: number): Promise<ComparedSlice> {
-    const { replicas, shipping, scheduler, faults } = this.#parts
+    const { replicas, shipping, scheduler, faults, work, topology } = this.#parts
     const replica = replicas.get(partition)
     if (replica?.role !== 'primary') throw unavailable(partition, 'its primary is changing')
     const { partitionEpoch, lastSequence, members, self } = replica
     for (const { node } of members) shipping.peer(node)?.flush()
     if (members.some(({ state, sent }) => state !== 'replicating' || sent !== lastSequence))
       throw unavailable(partition, 'a replica is behind')
-    const ownSlice = this.#checksumSlice(partition, fromHash)
+    const isShort = work.isShared && topology.supports('shortVerify')
+    const ownSlice = this.#checksumSlice(partition, fromHash, isShort)
     const checksums = new Map([[self, ownSlice.checksum]])
     const question = ++this.#lastQuestionNumber
     const allAnswered = new Promise<void>((resolve) => {
@@ -70,8 +72,8 @@ export class ContentCheck {
         if (checksums.set(node, checksum).size > members.length) resolve()
       })
     })
-    for (const { node } of members)
-      shipping.peer(node)?.send(encodeVerify({ partition, partitionEpoch, lastSequence, question, fromHash }))
+    const verify = { partition, partitionEpoch, lastSequence, question, fromHash, isShort }
+    for (const { node } of members) shipping.peer(node)?.send(encodeVerify(verify))
     if (members.length > 0) await within(scheduler, ANSWER_TIMEOUT_MS, allAnswered, () => {})
     this.#answerHandlers.delete(question)
     if (members.some(({ node }) => !checksums.get(node)))
@@ -84,11 +86,11 @@ export class ContentCheck {
 
   /** Builds a follower's answer. The checksum is empty if the follower is at another log position. */
   answer(from: NodeIndex, verify: Verify): Uint8Array {
-    const { partition, question, fromHash } = verify
+    const { partition, question, fromHash, isShort } = verify
     const isAtSamePosition = this.#parts.replicas.get(partition)?.followsAt(from, verify) === true
     return encodeVerified({
       question,
-      checksum: isAtSamePosition ? this.#checksumSlice(partition, fromHash).checksum : '',
+      checksum: isAtSamePosition ? this.#checksumSlice(partition, fromHash, isShort).checksum : '',
     })
   }
 
@@ -100,8 +102,9 @@ export class ContentCheck {
    * Computes the checksum of a slice. Replicas may order entries with the same hash differently, so a slice never ends
    * between them, and the checksums of the entries are added up.
    */
-  #checksumSlice(partition: number, fromHash: number): Slice {
+  #checksumSlice(partition: number, fromHash: number, isShort: boolean): Slice {
     const { engine } = this.#parts
+    const limit = isShort ? SHORT_SLICE : LONG_SLICE
     let entries = 0
     let bytes = 0
     let sum = 0
@@ -115,7 +118,7 @@ export class ContentCheck {
       const page: EntryIndex[] = []
       hash = engine.collectFrom(partition, hash, page)
       for (const e of page.sort((a, b) => engine.hash(a) - engine.hash(b))) {
-        const isFull = entries >= SLICE_ENTRIES || bytes >= SLICE_BYTES
+        const isFull = entries >= limit.entries || bytes >= limit.bytes
         if (isFull && engine.hash(e) !== lastHash) return endingAt(lastHash + 1)
         lastHash = engine.hash(e)
         entries++

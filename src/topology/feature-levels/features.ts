@@ -126,6 +126,8 @@ const LEVEL_OF = {
   appliedRules: 10,
   /** A new primary waits for the subscribers of the previous one (server/messages/subscriber-handover.ts). */
   subscriberHandover: 10,
+  /** A primary may ask its followers to compare a short slice of entries (`isShort` of the frame VERIFY). */
+  shortVerify: 10,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

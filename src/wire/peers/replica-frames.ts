@@ -26,6 +26,7 @@
  * COMPARE    := type(0x2e) partition:varint partitionEpoch:varint lastSequence:u48 digests:512 bytes
  * COMPARED   := type(0xab) partition:varint partitionEpoch:varint lastSequence:u48 status:u8 buckets:8 bytes
  * VERIFY     := type(0x20) partition:varint partitionEpoch:varint lastSequence:u48 question:varint fromHash:u32
+ *               isShort:u8?
  * VERIFIED   := type(0xa0) question:varint checksum:text
  * ```
  */
@@ -35,6 +36,7 @@ import { beginFrame, FrameType, finishFrame } from '../frames.ts'
 import {
   encodeFrame,
   type Fields,
+  flag,
   float64,
   type Layout,
   list,
@@ -413,6 +415,8 @@ export interface Verify {
   readonly lastSequence: number
   readonly question: number
   readonly fromHash: number
+  /** Whether to compare fewer entries, because calls are arriving. A false value is not written. */
+  readonly isShort: boolean
 }
 
 const VERIFY = struct<Verify>({
@@ -420,6 +424,10 @@ const VERIFY = struct<Verify>({
   lastSequence: uint48,
   question: varint,
   fromHash: uint32,
+  isShort: {
+    write: (w, isShort) => (isShort ? flag.write(w, true) : undefined),
+    read: (r) => r.remaining > 0 && flag.read(r),
+  },
 })
 
 export function encodeVerify(verify: Verify): Uint8Array {

@@ -268,6 +268,19 @@ describe('cluster verify', () => {
     expect(done[0]).toBeLessThan(16)
   })
 
+  it.each([
+    ['short slices while calls arrive', 10, true, 20],
+    ['long slices on an idle cluster', 10, false, 3],
+    ['long slices while a node may be of an earlier release', 9, true, 3],
+  ])('compares in %s', async (_, max, hasCalls, slices) => {
+    const [primary] = await start({ featureLevels: { min: 1, max } })
+    await cluster.fill(keysOf(2500, 'more'), 1, { durability: 'all' })
+    await cluster.time.advance(1000)
+    if (hasCalls) await cluster.read(KEYS)
+    expect(await verified()).toEqual({ partitions: 1, entries: 2550, single: 0, differences: [] })
+    expect(cluster.delivered(FrameType.verify, primary)).toBe(2 * slices)
+  })
+
   it('says that partitions with one replica were not compared', async () => {
     await start({ replicationFactor: 1 })
     expect(await verified()).toMatchObject({ single: 1 })

@@ -401,7 +401,15 @@ function replication(): Sample[] {
   const silence = { round: 300, incarnations: ['0123456789abcdef', 'fedcba9876543210'] }
   const quota = { partitions: 341, unbudgetedBytes: 250_000_000, budgetedBytes: UNLIMITED_BYTES }
   const compare = [{ ...at, lastSequence: SEQUENCE, digests: DIGESTS }]
-  const verify = { partition: 200, partitionEpoch: 3, lastSequence: 70_000, question: 300, fromHash: 2 ** 31 }
+  const verify = {
+    partition: 200,
+    partitionEpoch: 3,
+    lastSequence: 70_000,
+    question: 300,
+    fromHash: 2 ** 31,
+    isShort: false,
+  }
+  const shortVerify = { ...verify, isShort: true }
   const verified = { question: 300, checksum: '4294967296 2 5000000000' }
   const end = {
     lastSequence: 70_000,
@@ -482,6 +490,7 @@ function replication(): Sample[] {
     frame('COMPARE', encodeCompare(compare), decodeCompare, compare),
     frame('COMPARED', encodeCompared(compared), decodeCompared, compared),
     frame('VERIFY', encodeVerify(verify), decodeVerify, verify),
+    frame('VERIFY of a short slice', encodeVerify(shortVerify), decodeVerify, shortVerify),
     frame('VERIFIED', encodeVerified(verified), decodeVerified, verified),
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
