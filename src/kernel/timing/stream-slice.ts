@@ -14,25 +14,28 @@ export class StreamSlice {
   isOver = false
   readonly #work: WorkScheduler
   readonly #kind: WorkKind
+  readonly #isPeer: boolean
   readonly #task: Task
   #isScheduled = false
   #usedMs = 0
   #checkedMs = Number.NEGATIVE_INFINITY
 
   /**
-   * @param resumesLater whether the frames arrive only after `resume` has returned. The scheduler cannot time them then,
-   * so the step counts as long as the stream's last slice. Otherwise it would seem free, and get nearly every turn.
+   * @param isPeer whether the frames come from another node. They arrive only after `resume` has returned, where the
+   * scheduler cannot time them. So the step counts as long as the stream's last slice. Otherwise it would seem free, and
+   * get nearly every turn.
    */
   constructor(
     work: WorkScheduler,
     kind: WorkKind,
     resume: () => void,
-    { resumesLater = false }: { readonly resumesLater?: boolean } = {},
+    { isPeer = false }: { readonly isPeer?: boolean } = {},
   ) {
     this.#work = work
     this.#kind = kind
+    this.#isPeer = isPeer
     const step = (): boolean => {
-      if (resumesLater) work.charge(this.#usedMs)
+      if (isPeer) work.charge(this.#usedMs)
       this.isOver = false
       this.#usedMs = 0
       this.#isScheduled = true
@@ -57,9 +60,11 @@ export class StreamSlice {
     const work = this.#work
     const nowMs = work.clock.monotonicMs()
     if (!this.#isScheduled) work.times.record(this.#kind, this.#checkedMs, nowMs)
+    if (this.#isPeer) work.recordPeerWork(nowMs - this.#checkedMs)
     this.#usedMs += Math.max(leastMs, nowMs - this.#checkedMs)
     this.#checkedMs = nowMs
-    if (this.#isScheduled ? !work.isSliceOver() : this.#usedMs < work.sliceMs(nowMs)) return
+    const sliceMs = this.#isPeer ? work.peerSliceMs(nowMs) : work.sliceMs(nowMs)
+    if (this.#isScheduled ? !work.isSliceOver() : this.#usedMs < sliceMs) return
     this.isOver = true
     this.#task.wake()
   }

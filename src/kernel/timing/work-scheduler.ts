@@ -77,6 +77,11 @@ export class WorkScheduler {
   #plannedMs: number | undefined
   /** How long the previous slice had to wait for its turn. */
   #lastWaitMs = 0
+  /** The time that the streams of peers have taken since the next turn was requested. */
+  #peersMs = 0
+  /** The time that calls took between the last slices, and when that was measured. */
+  #callsMs = 0
+  #callsMeasuredMs = Number.NEGATIVE_INFINITY
   #restUntilMs = 0
   #restTimer: Timer | undefined
 
@@ -104,6 +109,20 @@ export class WorkScheduler {
   /** How long one stream or task may work before it lets the others in. */
   sliceMs(nowMs: number): number {
     return nowMs - this.#lastShortCallMs < QUIET_MS ? SLICE_MS : QUIET_SLICE_MS
+  }
+
+  /**
+   * How long the stream of a peer may work. On a saturated node that is as long as the calls take in one turn, because
+   * a follower that falls behind fails the writes of all clients.
+   */
+  peerSliceMs(nowMs: number): number {
+    const callsMs = nowMs - this.#callsMeasuredMs < QUIET_MS ? this.#callsMs : 0
+    return Math.max(this.sliceMs(nowMs), Math.min(SLICE_MS_MAX, callsMs))
+  }
+
+  /** Records the work of a peer's stream, which must not count as calls. Otherwise slices would lengthen each other. */
+  recordPeerWork(ms: number): void {
+    this.#peersMs += ms
   }
 
   /** @param step does a little work, and returns whether more is left */
@@ -169,6 +188,7 @@ export class WorkScheduler {
   #plan(): void {
     if (this.#plannedMs !== undefined || this.#next() === undefined) return
     this.#plannedMs = this.clock.monotonicMs()
+    this.#peersMs = 0
     this.scheduler.nextTurn(this.#runSlice)
   }
 
@@ -184,15 +204,17 @@ export class WorkScheduler {
   readonly #runSlice = (): void => {
     const group = this.#next()
     const startMs = this.clock.monotonicMs()
-    const waitMs = startMs - (this.#plannedMs ?? startMs)
+    const waitMs = startMs - (this.#plannedMs ?? startMs) - this.#peersMs
     if (group === undefined) {
       this.#plannedMs = undefined
       return
     }
     const urgency = urgencyOf(group)
     // A single long wait is a pause of the process, and only two in a row show a busy node.
-    const owedMs = Math.min(waitMs, this.#lastWaitMs) * weightOf(urgency)
+    this.#callsMs = Math.min(waitMs, this.#lastWaitMs)
+    this.#callsMeasuredMs = startMs
     this.#lastWaitMs = waitMs
+    const owedMs = this.#callsMs * weightOf(urgency)
     this.#steppedMs = startMs
     this.#sliceEndMs = startMs + Math.max(this.sliceMs(startMs), Math.min(SLICE_MS_MAX, owedMs))
     let result: boolean | 'resumed' = false

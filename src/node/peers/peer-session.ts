@@ -98,7 +98,7 @@ export class PeerSession implements FrameHandler {
     this.#stream = stream
     this.#remote = remote
     this.#ports = ports
-    this.#slice = new StreamSlice(ports.work, 'replication', () => stream.resume(), { resumesLater: true })
+    this.#slice = new StreamSlice(ports.work, 'replication', () => stream.resume(), { isPeer: true })
     this.#admission = new PeerAdmission(remote, ports)
     this.#handshakeTimer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
       this.#refuse(new CacheError('PROTOCOL_ERROR', `no handshake within ${HELLO_TIMEOUT_MS} ms`)),

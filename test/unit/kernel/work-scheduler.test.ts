@@ -73,23 +73,36 @@ it('does not let unhurried work slow down other work', async () => {
   expect((await run([CAN_WAIT, UNHURRIED], 'few')).shares[0]).toBeGreaterThan(CAN_WAIT / 2)
 })
 
-it.for([0.3, 2, 8])(
-  'a stream whose frames of %d ms follow its step leaves half of the time to calls',
-  async (frameMs) => {
-    const time = new VirtualTime()
-    const host = new SimulatedHost('node', time)
-    const cpu = new SimulatedCpu(host, time)
-    const work = new WorkScheduler(host, host)
+/** Starts a node with streams of peers, whose frames never end and follow the step that resumes them. */
+function startFollower(peers: number, frameMs: number) {
+  const time = new VirtualTime()
+  const host = new SimulatedHost('node', time)
+  const cpu = new SimulatedCpu(host, time)
+  const work = new WorkScheduler(host, host)
+  const applied = { ms: 0, longestMs: 0 }
+  for (let peer = 0; peer < peers; peer++) {
     const receive = (): void => {
-      slice.begin(host.monotonicMs())
+      const startMs = host.monotonicMs()
+      slice.begin(startMs)
       while (!slice.isOver) {
         cpu.spend(frameMs)
         slice.check(0)
       }
+      applied.ms += host.monotonicMs() - startMs
+      applied.longestMs = Math.max(applied.longestMs, host.monotonicMs() - startMs)
     }
     const slice: StreamSlice = new StreamSlice(work, 'replication', () => host.endOfTurn(receive), {
-      resumesLater: true,
+      isPeer: true,
     })
+    host.nextTurn(receive)
+  }
+  return { time, host, cpu, work, applied }
+}
+
+it.for([0.3, 2, 8])(
+  'a stream whose frames of %d ms follow its step leaves half of the time to calls',
+  async (frameMs) => {
+    const { time, host, cpu, work } = startFollower(1, frameMs)
     let callsMs = 0
     const call = (): boolean => {
       work.recordCall(host.monotonicMs(), true)
@@ -98,8 +111,31 @@ it.for([0.3, 2, 8])(
       return true
     }
     work.task('scan', call, () => URGENT).wake()
-    host.nextTurn(receive)
     await time.advance(RUN_MS)
     expect(callsMs / RUN_MS).toBeCloseTo(0.5, 1)
   },
 )
+
+it.for([1, 2, 4])(
+  'the streams of %d peers get half of the time of a node that calls saturate',
+  async (peers) => {
+    const { time, host, cpu, work, applied } = startFollower(peers, STEP_MS)
+    const call = (): void => {
+      work.recordCall(host.monotonicMs(), true)
+      cpu.spend(4)
+      host.nextTurn(call)
+    }
+    call()
+    await time.advance(RUN_MS)
+    expect(applied.ms / RUN_MS).toBeGreaterThan(0.45)
+    expect(applied.longestMs).toBeLessThan(10)
+  },
+)
+
+it("does not lengthen the slices of a peer's stream for the time that other peers take", async () => {
+  const { time, host, work, applied } = startFollower(4, STEP_MS)
+  work.recordCall(0, true)
+  every(time, 1, () => work.recordCall(host.monotonicMs(), true))
+  await time.advance(RUN_MS)
+  expect(applied.longestMs).toBeLessThanOrEqual(SLICE_MS + STEP_MS)
+})
