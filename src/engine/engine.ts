@@ -142,7 +142,7 @@ export class Engine extends EntryReader {
     super(storage)
     const index = new KeyIndex(memory, table, log)
     const wheel = new TimingWheel(table, (e) => this.#dueMs(e))
-    this.uses = new UseTimes(this, catalog, index)
+    this.uses = new UseTimes(this, catalog, index, memory)
     const indexBuilder = new IndexBuilder({
       table,
       index,
@@ -386,6 +386,11 @@ export class Engine extends EntryReader {
 
   overBudget(regionId: number): boolean {
     return this.catalog.region(regionId).overBudget
+  }
+
+  /** Returns the used share of the region's budget, which is 0 without a budget. */
+  budgetShare(regionId: number): number {
+    return this.catalog.region(regionId).budgetShare
   }
 
   /** Returns whether the region holds an entry that exceeds its limit for entries. That entry is the next victim. */

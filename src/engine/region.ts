@@ -72,6 +72,8 @@ export class Region {
   /** How far the known time of an entry's last use may lag behind, and when that was computed. */
   useLagMs = 0
   useLagSetMs: number = Number.NaN
+  /** Whether the region was far from evicting anything at that time. */
+  isRoomy = false
   /** The region's entry count and byte count for each partition slot, for primary and follower partitions alike. */
   #stored: Float64Array = new Float64Array(0)
   /**
@@ -160,6 +162,14 @@ export class Region {
       (this.budgetBytes > 0 && this.bytes > this.budgetBytes) ||
       (this.budgetEntries > 0 && this.entries > this.budgetEntries) ||
       this.#oversized !== undefined
+    )
+  }
+
+  /** The used share of the budget, by entries or by bytes, whichever is higher. It is 0 without a budget. */
+  get budgetShare(): number {
+    return Math.max(
+      this.budgetBytes > 0 ? this.bytes / this.budgetBytes : 0,
+      this.budgetEntries > 0 ? this.entries / this.budgetEntries : 0,
     )
   }
 

@@ -8,6 +8,7 @@
  * - At most UNSENT_READS_MAX reads wait to be reported. A read that finds no room leaves the time as it is.
  */
 
+import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import type { Uses } from '../../kernel/uses.ts'
 import type { Catalog } from '../catalog.ts'
 import type { EntryReader } from '../entry-reader.ts'
@@ -20,7 +21,10 @@ import type { Region } from '../region.ts'
 /** Once a batch has this many reads, it takes only those whose known use is twice as old as usual, and older than BUSY_LAG_MS_MIN. */
 const BUSY_BATCH_READS = 4096
 const BUSY_LAG_MS_MIN = 1000
-/** The order of a region that has evicted nothing is worth less. From this many reads on, ROOMY_LAG_MS applies to it. */
+/**
+ * The order of a region is worth less while it has evicted nothing, and its budget and the node's memory are less than
+ * half used. From this many reads on, ROOMY_LAG_MS applies to it.
+ */
 const ROOMY_BATCH_READS = 256
 const ROOMY_LAG_MS = 600_000
 const EARLY_REPORT_READS = 2048
@@ -60,17 +64,19 @@ export class UseTimes {
   readonly #table: EntryTable
   readonly #catalog: Catalog
   readonly #index: KeyIndex
+  readonly #memory: MemoryAccount
   #batch = new Map<number, Uses>()
   #batchReads = 0
   #unsentReads = 0
   /** The time that all reads of the batch get, so that a read needs no clock. It is NaN between batches. */
   #batchMs = Number.NaN
 
-  constructor(entries: EntryReader, catalog: Catalog, index: KeyIndex) {
+  constructor(entries: EntryReader, catalog: Catalog, index: KeyIndex, memory: MemoryAccount) {
     this.#entries = entries
     this.#table = entries.table
     this.#catalog = catalog
     this.#index = index
+    this.#memory = memory
   }
 
   /** Returns when the entry was last written or known to be read, on the clock of its partition. */
@@ -148,12 +154,14 @@ export class UseTimes {
     this.changes++
   }
 
-  #lagMs({ evicted, useLagMs }: Region): number {
-    if (evicted === 0 && this.#batchReads >= ROOMY_BATCH_READS) return ROOMY_LAG_MS
+  #lagMs({ isRoomy, useLagMs }: Region): number {
+    if (isRoomy && this.#batchReads >= ROOMY_BATCH_READS) return ROOMY_LAG_MS
     return this.#batchReads < BUSY_BATCH_READS ? useLagMs : Math.max(BUSY_LAG_MS_MIN, 2 * useLagMs)
   }
 
   #setLag(region: Region): void {
+    const { busyBytes, highBytes } = this.#memory
+    region.isRoomy = region.evicted === 0 && Math.max(region.budgetShare, busyBytes / highBytes) < 1 / 2
     region.useLagSetMs = this.#batchMs
     region.useLagMs = Math.min(
       LAG_MS_MAX,

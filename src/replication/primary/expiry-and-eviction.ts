@@ -4,7 +4,7 @@
  * removal like a write, because followers that chose for themselves would diverge (R11).
  *
  * Dead entries go before live ones: nothing is evicted while expired, invalidated or cleared entries wait for their
- * removal. Only a memory quota that is exceeded by far does not wait for that.
+ * removal. Only a budget or memory quota that is exceeded by far does not wait for that.
  *
  * Each call removes a limited number of entries. It also ends after the first step on dead entries that frees no room,
  * because they lie in another region or only become stale. Later writes and maintenance do the rest.
@@ -39,6 +39,8 @@ export const EVICTIONS_PER_WRITE = 64
 const CLEARS_PER_TICK = 64
 /** While dead entries are being removed, a memory quota may be exceeded by this share of its size. */
 const EXCESS_SHARE_MAX = 1 / 32
+/** A region's dead entries may wait behind those of other regions. Beyond this multiple of its budget, it evicts anyway. */
+const BUDGET_SHARE_MAX = 2
 /** The number of dead entries that are removed before the need for room is checked again. */
 const DEAD_PER_STEP = 8
 
@@ -127,7 +129,8 @@ export class ExpiryAndEviction {
     while (work < limit && this.#isOverBudget(regionId)) {
       const { entries } = engine.regionStats(regionId)
       const deadWork = engine.hasOversized(regionId) ? 0 : this.#removeDead(regionId)
-      if (deadWork === 0 && !this.#evictEntry(engine.victim(regionId))) break
+      const isFarOver = deadWork > 0 && engine.budgetShare(regionId) > BUDGET_SHARE_MAX
+      if ((deadWork === 0 || isFarOver) && !this.#evictEntry(engine.victim(regionId))) break
       if (engine.regionStats(regionId).entries === entries) return limit
       work += Math.max(1, deadWork)
     }

@@ -50,19 +50,25 @@ describe('a new primary', () => {
     expect(await countPresent(cluster, POPULAR)).toBe(20)
   })
 
-  it('keeps all entries that were read in one large burst', async () => {
-    const cluster = await start({ maxEntries: 10_000 })
-    const read = keysOf(9000, 'read')
-    await cluster.fill(['evicted', ...read], 1)
-    await cluster.time.advance(1000)
-    await cluster.fill(keysOf(1000), 1)
-    await cluster.time.advance(1000)
-    await cluster.run(cluster.cache.mget(read))
-    await cluster.time.advance(200)
-    cluster.killNode(cluster.replicas()[0])
-    await cluster.fill(keysOf(500, 'later'), 1)
-    expect(await countPresent(cluster, read)).toBe(read.length)
-  })
+  it.for([
+    ['has evicted an entry', ['evicted']],
+    ['is about to fill up', []],
+  ] as const)(
+    'keeps all entries that were read in one large burst, in a region that %s',
+    async ([, evicted]) => {
+      const cluster = await start({ maxEntries: 10_000 })
+      const read = keysOf(9000, 'read')
+      await cluster.fill([...evicted, ...read], 1)
+      await cluster.time.advance(1000)
+      await cluster.fill(keysOf(1000), 1)
+      await cluster.time.advance(1000)
+      await cluster.run(cluster.cache.mget(read))
+      await cluster.time.advance(200)
+      cluster.killNode(cluster.replicas()[0])
+      await cluster.fill(keysOf(500, 'later'), 1)
+      expect(await countPresent(cluster, read)).toBe(read.length)
+    },
+  )
 
   it('evicts its own cold entries first, also behind one that was written a month before its last read', async () => {
     const regions = [{ name: 'default', maxEntries: 1200 }]
@@ -243,5 +249,19 @@ describe('a full region', () => {
     await cluster.run(other.invalidateTags('old'))
     await cluster.fill(keysOf(600, 'new'), 1)
     expect((await cluster.run(other.stats())).entries).toBe(OLD.length)
+  })
+
+  it('stays within twice its budget while its dead entries wait behind those of another region', async () => {
+    const cluster = await startBusy()
+    const { cache } = cluster
+    const dead = keysOf(12_000, 'dead').map((key) => [key, 1] as const)
+    await cluster.run(cache.region('other').mset(dead, { tags: ['old'], timeout: '30s' }))
+    await cluster.fill(keysOf(50, 'own'), 1, { tags: ['own'] })
+    await cluster.run(Promise.all([cache.region('other').invalidateTags('old'), cache.invalidateTags('own')]))
+    const plane = cluster.plane(cluster.node(0))
+    plane.maintenance.run = () => {}
+    await cluster.fill(keysOf(1100, 'new'), 1)
+    expect(plane.engine.stats.entries).toBeGreaterThan(3000)
+    expect((await cluster.run(cache.stats())).entries).toBeLessThanOrEqual(1000)
   })
 })
