@@ -156,7 +156,11 @@ function reportLeftPods() {
 function applyEdits() {
   const stored = (text) => text.match(/^(access|groups|regions|replication):.*\n([ -].*\n)*/gm)?.join('')
   const words = ['cluster', 'apply', '--since', INSTALLED, '--timeout', '20s']
-  let result = ringcache([...words, '--recorded'])
+  const rules = /^access:.*\n([ -].*\n)*/m.exec(wanted)?.[0] ?? ''
+  const unknown = unknownVariables.find((name) => rules.includes(`\${${name}`))
+  // The placeholder of an unknown variable would differ from the recorded value, and so count as an edit.
+  let result =
+    unknown === undefined ? ringcache([...words, '--recorded']) : { stderr: `${unknown} is not set yet` }
   if (result.status !== 0 && !/unknown (command|option)/.test(result.stderr)) {
     // Only the edits of this release can stop it. The plain command succeeds without the cluster if there are none.
     console.log(

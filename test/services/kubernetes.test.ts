@@ -200,6 +200,21 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
       expect(await ringcache('access list')).toContain('batch')
     })
 
+    it('keeps the rules in an upgrade whose job lacks the ConfigMap of a role', async () => {
+      const env = [{ name: 'ROLE', valueFrom: { configMapKeyRef: { name: 'roles', key: 'app' } } }]
+      const access = [{ pattern: '*', permissions: ['read', 'write', 'delete'], roles: [`\${ROLE}`] }]
+      writeFileSync(join(kubernetes.folder, 'roles.json'), JSON.stringify({ env, config: { access } }))
+      const { revision } = JSON.parse(await run('helm history ringcache --output json')).at(-1)
+      await application.unnoticed(async () => {
+        await run(`kubectl create configmap roles --from-literal app=app && ${UPGRADE} -f roles.json --wait`)
+        await run(`kubectl delete configmap roles && ${UPGRADE} --wait`)
+        expect(await jobLog()).toContain('ROLE is not set yet')
+        await run('kubectl exec app -- ringcache key set probe 1 --timeout 30s')
+        await run(`kubectl create configmap roles --from-literal app=app`)
+        await run(`helm rollback ringcache ${revision} --wait`)
+      })
+    })
+
     it('gets larger volumes', () =>
       application.unnoticed(async () => {
         await follow('--cascade=orphan')

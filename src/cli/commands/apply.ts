@@ -61,6 +61,7 @@ async function apply(options: ApplyOptions): Promise<void> {
       await record(api, [...before.filter((version) => !isSameAccess(wanted.access, version)), wanted.access])
     for (const step of steps) rules = (await perform(api, step)) ?? rules
     if (before !== undefined) await record(api, [wanted.access])
+    else if (earlier === undefined && wanted.access.length > 0) await recordIfAllowed(api, wanted.access)
     show(steps)
     if (!isSameAccess(wanted.access, rules))
       report('the cluster has other access rules than the file: see `ringcache access list`')
@@ -86,6 +87,19 @@ async function record(
   } catch (error) {
     if (toCacheError(error).code === 'UNSUPPORTED') return undefined
     throw error
+  }
+}
+
+/**
+ * Records the rules of a file that was applied as a whole. A later run with `--recorded` would otherwise take them for
+ * new edits, and undo the commands that have changed them since.
+ */
+async function recordIfAllowed(api: AdminApi, rules: LiveSettings['rules']): Promise<void> {
+  try {
+    await record(api, [rules])
+  } catch (error) {
+    // A caller who may only read has found nothing to apply, which is a success.
+    if (toCacheError(error).code !== 'PERMISSION_DENIED') throw error
   }
 }
 

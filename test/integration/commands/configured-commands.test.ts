@@ -120,7 +120,8 @@ describe('cluster apply', () => {
       const config = { ...SHOP, access: [{ pattern: '*', permissions, roles: ['web'] }] }
       return (await ringcache(`cluster apply --recorded --since ${fileWith('same', config)}`, config)).stdout
     }
-    await ringcache('access allow * --role web --may write,delete', SHOP)
+    await apply('read', 'write')
+    await ringcache('access allow * --role web --may delete', SHOP)
     expect(await apply('read')).toBe('deny web to write, keys *\napplied\n')
     expect(await apply('read')).toBe('there is nothing to apply\n')
     expect(await apply('read', 'write')).toBe('allow web to write, keys *\napplied\n')
@@ -133,12 +134,27 @@ describe('cluster apply', () => {
       access: [{ pattern: '*', permissions, roles: ['web'] }],
     })) as [typeof SHOP, typeof SHOP]
     await ringcache('cluster apply --recorded', first)
-    await ringcache('cluster apply', second)
+    await ringcache(`cluster apply --since ${fileWith('first', first)}`, second)
     const { stdout } = await ringcache(
       `cluster apply --recorded --since ${fileWith('second', second)}`,
       first,
     )
     expect(stdout).toBe('deny web to write, keys *\napplied\n')
+  })
+
+  it('records the rules of a whole file, so that --recorded does not undo a later revocation', async () => {
+    const [first, second] = [['read'], ['read', 'write']].map((permissions) => ({
+      ...SHOP,
+      access: [{ pattern: '*', permissions, roles: ['web'] }],
+    })) as [typeof SHOP, typeof SHOP]
+    await ringcache('cluster apply --recorded', first)
+    await ringcache('cluster apply', second)
+    await ringcache('access deny * --role web --may write', SHOP)
+    const { stdout } = await ringcache(
+      `cluster apply --recorded --since ${fileWith('second', second)}`,
+      second,
+    )
+    expect(stdout).toBe('there is nothing to apply\n')
   })
 
   it('does not contact the cluster if the only change is added nodes', async () => {
