@@ -67,6 +67,8 @@ export interface PeerStreamPolicy {
    * stream resets it.
    */
   readonly steadyMs?: number
+  /** Whether the owner closes the stream after a failed attempt. A timeout then raises the limit of the next stream. */
+  readonly isSingleAttempt?: boolean
 }
 
 export interface PeerStreamPorts {
@@ -196,13 +198,13 @@ export class PeerStream {
           if (this.stream === stream) this.#handler.drained?.()
         },
         closed: (error) => {
-          if (error?.failure === 'timeout' && this.#stateOf(stream)?.is === 'dialling') this.#limit.timedOut()
+          if (error?.failure === 'timeout' && this.#stateOf(stream)?.is === 'dialling') this.#onTimeout()
           this.#ended(stream, error)
         },
       },
     )
     const timer = scheduler.after(connectTimeoutMs + WELCOME_TIMEOUT_MS, () => {
-      this.#limit.timedOut()
+      this.#onTimeout()
       this.#abort(stream, this.#unavailable(`${this.#name} accepted a connection and does not answer`))
     })
     const proof = this.#identity.access?.opening(this.#ports.random)
@@ -253,6 +255,11 @@ export class PeerStream {
 
   get #name(): string {
     return this.target.nodeId ?? this.target.address
+  }
+
+  #onTimeout(): void {
+    this.#limit.timedOut()
+    if (this.#policy.isSingleAttempt === true) this.#limit.passOn()
   }
 
   #unavailable(message: string): CacheError {

@@ -22,7 +22,7 @@ import type { DialOptions } from '../../wire/transport.ts'
 import { encodeRelay } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
 import { DirectReturn, type ReturningConnection } from './direct-return.ts'
-import type { ProvenStream } from './probe.ts'
+import { type Probe, type ProvenStream, startProbe } from './probe.ts'
 import type { Answer, RouteContext } from './route-context.ts'
 import { TunnelSearch } from './tunnel-search.ts'
 
@@ -82,6 +82,8 @@ interface Trouble {
   /** Whether the last experience says that a relay does not help, so that the node's own refusals are final. */
   isFinal: boolean
   readonly search: TunnelSearch
+  /** Tries the direct way beside the tunnels, once one of them has failed. */
+  directProbe: Probe | undefined
   timer: Timer | undefined
 }
 
@@ -198,9 +200,7 @@ export class Route {
   /** The topology lists a new process of the node, so earlier answers about it no longer count. */
   onNodeReturned(): void {
     if (this.#trouble === undefined || this.#attempt === undefined) return
-    this.#trouble.timer?.cancel()
-    this.#trouble.search.cancel()
-    this.#trouble = undefined
+    this.#dropTrouble()
     this.#beginTrouble()
   }
 
@@ -263,15 +263,21 @@ export class Route {
       failedTunnels: 0,
       isFinal: false,
       search: new TunnelSearch(this.#ports, (proven) => this.#connection.reconnect(UNREACHED, proven)),
+      directProbe: undefined,
       timer: undefined,
     }
     this.#planQuestion(this.#trouble)
   }
 
-  #endTrouble(): void {
+  #dropTrouble(): void {
     this.#trouble?.timer?.cancel()
     this.#trouble?.search.cancel()
+    this.#trouble?.directProbe?.cancel()
     this.#trouble = undefined
+  }
+
+  #endTrouble(): void {
+    this.#dropTrouble()
     this.#attempt = undefined
     this.#pingedMs = undefined
   }
@@ -352,11 +358,27 @@ export class Route {
     if (!trouble.isFinal && this.#context.entrance()?.isNeeded === true) return
     const attempt = this.#attempt
     if (attempt?.failure === undefined) {
-      if (askedMs > trouble.reached.sinceMs && this.#hasWaitedEnough(answer)) this.turnTo(relayAddress)
+      if (askedMs <= trouble.reached.sinceMs || !this.#hasWaitedEnough(answer)) return
+      if (trouble.failedTunnels > 0) this.#probeDirectWay(trouble)
+      this.turnTo(relayAddress)
     }
     // An earlier failure proves nothing, because the node may have started since.
     else if (attempt.sinceMs >= trouble.reached.sinceMs) this.turnTo(relayAddress)
     else this.#connection.skipReconnectDelay()
+  }
+
+  /**
+   * If every new connection is slow, each direct attempt is abandoned for a tunnel, which is slower still and may never
+   * open in time. The probe outlasts those attempts.
+   */
+  #probeDirectWay(trouble: Trouble): void {
+    const target = this.#context.target()
+    if (target === undefined) return
+    const route = { address: this.#address, isAdvertised: this.#context.isAdvertised() }
+    trouble.directProbe ??= startProbe(this.#ports, target, route, (proven) => {
+      trouble.directProbe = undefined
+      if (proven !== undefined) this.#connection.reconnect('can be reached without a relay', proven)
+    })
   }
 
   #hasWaitedEnough({ askedMs, roundTripMs, handshakeMs }: Answer): boolean {

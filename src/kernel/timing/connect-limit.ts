@@ -16,7 +16,7 @@ import { backoffMs } from './backoff.ts'
 
 /**
  * Maps each address that was slow to connect to its connect timeout, in milliseconds. The timeout is derived from the
- * duration of the last successful attempt.
+ * duration of the last successful attempt, or from the timeout of a stream that made only one attempt.
  */
 export type SlowAddresses = Map<string, number>
 
@@ -66,15 +66,17 @@ export class ConnectLimit {
     if (this.#outage === 'none') this.#outage = 'timed-out'
   }
 
+  /** Lets the next stream to the address begin with the timeout that this stream would use for its next attempt. */
+  passOn(): void {
+    const { address } = this.#attempt
+    this.#remember(address, Math.max(this.#nextMs, this.#slow.get(address) ?? 0))
+  }
+
   /** Records that the current attempt has completed its handshake. */
   succeeded(nowMs: number): void {
     const { address, startMs } = this.#attempt
-    const slow = this.#slow
     const limitMs = doubled(nowMs - startMs)
-    slow.delete(address)
-    if (limitMs > this.#firstMs) slow.set(address, limitMs)
-    // The map is not empty here, so it has a first key, which is the oldest.
-    if (slow.size > ADDRESSES_MAX) slow.delete(slow.keys().next().value as string)
+    this.#remember(address, limitMs)
     this.#nextMs = this.#firstMs
     this.#usualMs = Math.max(this.#firstMs, limitMs)
     this.#outage = 'none'
@@ -91,6 +93,14 @@ export class ConnectLimit {
     if (this.#outage !== 'timed-out' || nowMs - this.#attempt.startMs < this.#usualMs) return false
     this.#outage = 'replaced'
     return true
+  }
+
+  #remember(address: string, limitMs: number): void {
+    const slow = this.#slow
+    slow.delete(address)
+    if (limitMs > this.#firstMs) slow.set(address, limitMs)
+    // The map is not empty here, so it has a first key, which is the oldest.
+    if (slow.size > ADDRESSES_MAX) slow.delete(slow.keys().next().value as string)
   }
 }
 

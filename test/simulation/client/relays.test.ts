@@ -337,6 +337,37 @@ describe('a node that returns at a new IP address', () => {
   })
 })
 
+describe('when new connections become slow, while the open ones stay fast', () => {
+  it.for([1200, 2500, 5200])(
+    'a client reconnects although tunnels take too long (%i ms for each connection)',
+    async (openingMs) => {
+      const { cluster, cache, target, key, relays } = await start({}, { timeout: '30s' })
+      await cluster.run(cache.set(key, 1))
+      cluster.network.openingMs = openingMs
+      cluster.network.reset('app', target.nodeId)
+      const reading = cache.get(key).catch(String)
+      await cluster.time.advance(openingMs + 3000)
+      expect(relays()).toEqual([''])
+      expect(await cluster.run(reading)).toBe(1)
+    },
+  )
+
+  it.for([1200, 2500])(
+    'a relay waits longer for its target (%i ms for each connection)',
+    async (openingMs) => {
+      const { cluster, cache, key, cut, relays } = await start({}, { timeout: '30s' })
+      await cluster.run(cache.set(key, 1))
+      cluster.network.openingMs = openingMs
+      cut()
+      void cache.get(key).catch(String)
+      // The client and the relay raise their limits in turn, one attempt at a time.
+      const isRelayed = () => relays()?.some((relay) => relay !== '') === true
+      await cluster.waitFor(() => isRelayed() && cache.status === 'connected', 60_000)
+      expect(await cluster.run(cache.get(key))).toBe(1)
+    },
+  )
+})
+
 describe('a node that is only slow', () => {
   it.for([200, 450, 700, 900])(
     'gets no tunnel while its event loop stalls for %i ms at a time',
