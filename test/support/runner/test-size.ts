@@ -65,6 +65,7 @@ export const SLOW_FILES: readonly string[] = [
     `adapters/process-memory adapters/v8-tuning backup/backup-run cli/cert cli/help engine/index-building.property
     engine/tag-index fuzz/parsers repository/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash
     admin/wrong-arguments admin/export/entry-line backup/restore-run client/codecs/plain-writer client/codecs/value-codec
+    engine/table-memory topology/partition-count
     engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property`,
   ),
   ...testsIn(
@@ -75,7 +76,8 @@ export const SLOW_FILES: readonly string[] = [
     client/direct-reads-of-members client/get-or-set client/invalidation client/messages client/stores/methods
     client/list-order client/wrong-arguments client/setup-arguments client/argument-mistakes
     client/stores/write-through integrations/unstorage integrations/wrong-arguments
-    proxy/argument-budget proxy/hash-reads proxy/rename
+    integrations/alike integrations/session-stores.property client/counting
+    proxy/argument-budget proxy/conflicts proxy/hash-reads proxy/rename
     proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm`,
   ),
 ]
