@@ -90,8 +90,10 @@ export class LinkTable {
       const isRelayed = link?.operations.route.relayAddress !== undefined
       return isUp(state) && (link?.connectedNodeId !== nodeId || isRelayed)
     })
+    // If all nodes are listed as failed, a seed address may be the only way to learn that they have returned.
+    const needsSeeds = unconnectedNodes.length > 0 || !nodes.some(({ state }) => isUp(state))
     const toTry = [
-      ...(unconnectedNodes.length === 0 ? [] : this.seedAddresses).map((address) => ({
+      ...(needsSeeds ? this.seedAddresses : []).map((address) => ({
         address,
         requiredNodeId: undefined,
       })),

@@ -1,6 +1,7 @@
 /** Tests clients whose only way into the cluster is a load balancer or a forwarded port. */
 
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { FailureReports } from '../../../src/control/failure-reports.ts'
 import type { Cache } from '../../../src/index.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
 import { type BalancerSettings, LoadBalancer } from '../harness/load-balancer.ts'
@@ -89,6 +90,47 @@ describe('behind a load balancer', () => {
     }
     expect(errors).toEqual([])
   })
+
+  it.for(['in turn', 'by source'] as const)(
+    'that chooses %s, clients keep its address while the topology lists no node as up',
+    async (chooses) => {
+      const { cluster, nodes, errors, connect, work } = await start({
+        chooses,
+        noticeMs: 1000,
+        redispatches: true,
+      })
+      for (let i = 0; i < 6; i++) await connect()
+      await work(2000)
+      // The given address then leads to nodes that have a tunnel already, and so serves no node itself.
+      for (const node of nodes) {
+        void cluster.stopNode(node)
+        await work(3000)
+        cluster.startNode(node)
+        await work(3000)
+      }
+      // After a split of the network, each node may still hold the others dead when the voters reach each other again.
+      const approves = vi.spyOn(FailureReports.prototype, 'approves').mockReturnValue(true)
+      const reports = vi.spyOn(FailureReports.prototype, 'reports')
+      onTestFinished(() => void vi.restoreAllMocks())
+      for (let round = 0; round < 3; round++) {
+        reports.mockImplementation((topology) =>
+          topology.nodes.map(({ nodeId, incarnation }) => ({
+            kind: 'NodeFailed',
+            process: { nodeId, incarnation },
+          })),
+        )
+        const hasNoneUp = () =>
+          nodes[0].core?.control.topology?.nodes.every(({ state }) => state === 'failed')
+        await cluster.waitFor(() => hasNoneUp() === true)
+        reports.mockReset()
+        await work(5000)
+      }
+      approves.mockRestore()
+      errors.length = 0
+      await work(2000)
+      expect(errors).toEqual([])
+    },
+  )
 
   it.for([0, 160])(
     'a client that reaches all nodes opens one connection to each (round trip of %i ms)',
