@@ -447,12 +447,22 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 
   // Events of the links.
 
-  checkPeer(peer: PeerWelcome): void {
+  checkPeer({ address }: ControlLink, peer: PeerWelcome): void {
     const { topology } = this.#topologyLog
     if (this.lineage.handlePeerLineage(peer.nodeId, peer.clusterId))
       throw new CacheError('UNAVAILABLE', `a forced recovery has parted this node from ${peer.nodeId}`)
     if (topology !== undefined) requireLevel(levelOf(topology), peer.levels ?? FIRST_LEVEL, peer.nodeId)
     if (peer.clusterId === '' && isOutsider(peer, topology)) throw noClusterYet(peer)
+    if (peer.nodeId !== this.#options.nodeId) return
+    // An outdated DNS answer can lead the name of another node to this one. The link has to keep trying.
+    const owner = [...(topology?.nodes ?? []), ...this.#options.nodes].find(
+      (node) => node.address === address && node.nodeId !== peer.nodeId,
+    )
+    if (owner !== undefined)
+      throw new CacheError(
+        'UNAVAILABLE',
+        `${address} is node ${peer.nodeId}, not ${owner.nodeId}: check the DNS records and the addresses in cluster.yaml`,
+      )
   }
 
   onLinkOpened(link: ControlLink, peer: PeerWelcome): void {

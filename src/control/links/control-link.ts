@@ -13,9 +13,9 @@ import { canRead } from './message-level.ts'
 export interface ControlLinkHandler {
   /**
    * Called before the stream is used.
-   * @throws CacheError if the remote node cannot belong to this node's cluster
+   * @throws CacheError if the remote node cannot belong to this node's cluster, or is this node in place of another
    */
-  checkPeer(peer: PeerWelcome): void
+  checkPeer(link: ControlLink, peer: PeerWelcome): void
   onLinkOpened(link: ControlLink, peer: PeerWelcome): void
   onReply(link: ControlLink, message: ControlMessage): void
   /** The stream broke, or could not be opened. `peer` is the remote process, if the stream was open. */
@@ -29,7 +29,7 @@ export class ControlLink {
   constructor(address: string, identity: PeerIdentity, ports: PeerStreamPorts, handler: ControlLinkHandler) {
     this.address = address
     this.#stream = new PeerStream({ address }, identity, { lane: 'control' }, ports, {
-      check: (peer) => handler.checkPeer(peer),
+      check: (peer) => handler.checkPeer(this, peer),
       opened: (peer) => handler.onLinkOpened(this, peer),
       received: (body) => handler.onReply(this, decodeControl(body[0] ?? 0, new ByteReader(body, 1))),
       lost: (error, peer) => handler.onLinkLost(this, error, peer),

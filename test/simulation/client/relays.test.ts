@@ -309,6 +309,28 @@ describe('a node that returns at a new IP address', () => {
     },
   )
 
+  it.for([
+    ['node-1', 0],
+    ['node-3', 0],
+    ['node-3', 2000],
+  ] as const)(
+    'is dialled again after its name has led node-1 to %s, whose own name was silent for %i ms',
+    async ([heir, silentMs]) => {
+      const { cluster, first, target, third } = await start()
+      const startMs = cluster.time.monotonicMs()
+      cluster.network.resolve = (from, address) => {
+        const ageMs = cluster.time.monotonicMs() - startMs
+        if (from !== first.nodeId || ageMs > 10_000) return address
+        if (address === third.address) return ageMs < silentMs ? undefined : address
+        return heir === first.nodeId ? first.address : third.address
+      }
+      for (const { nodeId } of [target, third]) cluster.network.reset(first.nodeId, nodeId, 'control')
+      await cluster.time.advance(12_000)
+      const isLinked = ({ nodeId }: TestNode) => first.core?.control.linkTo(nodeId).linked
+      expect([target, third].map(isLinked)).toEqual([true, true])
+    },
+  )
+
   it('is still dialled there after an attempt has timed out, as on a busy machine', async () => {
     const { cluster, first, target } = await start()
     await cluster.run(cluster.stopNode(target))
