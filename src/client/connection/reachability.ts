@@ -73,6 +73,8 @@ export class Reachability {
   recoveredAtMs = 0
   readonly #options: ReachabilityOptions
   readonly #silence: SilenceMeter<NodeLink>
+  /** When each link was last probed while it was idle. */
+  readonly #probedMs = new WeakMap<NodeLink, number>()
   #timer: Timer | undefined
   /** Since when the cluster has been away. */
   #awaySinceMs: number | undefined
@@ -230,15 +232,31 @@ export class Reachability {
     this.#updateStatus()
     // Idle nodes are probed too, to tell a silent cluster from a single silent node.
     const shouldProbe = nodes.some(
-      (link) => !silence.isSilent(link) && silence.silentMs(link) >= timeoutMs * PROBE_AFTER_SHARE,
+      (link) =>
+        !silence.isSilent(link) &&
+        silence.silentMs(link) >= timeoutMs * PROBE_AFTER_SHARE &&
+        !this.#awaitsOnlyProbe(link),
     )
-    if (shouldProbe) for (const link of nodes) link.operations.batcher.probe()
+    if (shouldProbe) for (const link of nodes) this.#probe(link)
     // An open stream may still bring an answer. Other silent nodes are noticed when they accept a connection.
     const mayAnswer = nodes.some((link) => link.operations.isReady && silence.isSilent(link))
     const awaitsPrimary = this.#awaySinceMs === undefined && this.#noPrimarySinceMs !== undefined
     const nextMs =
       silence.nextCheckMs ?? (mayAnswer || shouldProbe || awaitsPrimary ? silence.intervalMs : undefined)
     if (nextMs !== undefined) this.#scheduleCheck(nextMs)
+  }
+
+  #probe(link: NodeLink): void {
+    const wasIdle = link.unansweredSinceMs === Number.POSITIVE_INFINITY
+    link.operations.batcher.probe()
+    if (wasIdle) this.#probedMs.set(link, link.unansweredSinceMs)
+  }
+
+  /** A late probe is no reason for further probes. Otherwise a distant client would never stop sending them. */
+  #awaitsOnlyProbe(link: NodeLink): boolean {
+    return (
+      this.#probedMs.get(link) === link.unansweredSinceMs && link.operations.batcher.unansweredCount === 0
+    )
   }
 
   /** The cluster is away from now on. Calls that wait for a silent node are refused, too. */

@@ -4,6 +4,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { FailureReports } from '../../../src/control/failure-reports.ts'
 import type { Cache } from '../../../src/index.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 import { type BalancerSettings, LoadBalancer } from '../harness/load-balancer.ts'
 
 const ENTRANCE = 'entrance:7401'
@@ -160,6 +161,30 @@ describe('at a forwarded port', () => {
       expect(await cluster.run(Promise.all(KEYS.map((key) => cache.increment(key))))).toEqual(
         KEYS.map(() => 1),
       )
+    },
+  )
+
+  it.for([60, 120, 160, 300])(
+    'a client at a round trip of %i ms sends no requests once it is idle',
+    async (ms) => {
+      const { cluster, connect } = await start()
+      cluster.network.setRoundTrip('laptop', ms)
+      const caches = []
+      for (const timeout of [2.5 * ms, 3 * ms, 3.8 * ms, 5 * ms])
+        caches.push(await cluster.connect({ nodes: [ENTRANCE], timeout, connectTimeout: '30s' }, 'laptop'))
+      caches.push(await connect('laptop'))
+      await cluster.time.advance(5000)
+      for (const key of KEYS) {
+        for (const cache of caches) cache.get(key).catch(() => {})
+        await cluster.time.advance(ms / 3)
+      }
+      await cluster.time.advance(5000)
+      let requests = 0
+      cluster.network.onDelivery = (from, _, [type]) => {
+        if (from === 'laptop' && type === FrameType.request) requests++
+      }
+      await cluster.time.advance(5000)
+      expect(requests).toBe(0)
     },
   )
 
