@@ -154,8 +154,10 @@ export class TopologyConsensus {
     }
   }
 
-  /** Resends the proposer's current `prepare` or `accept` message to a voter that may have missed it. */
+  /** Resends the proposer's current `prepare` or `accept` message to a node that may have missed it, if it is a voter. */
   repeat(voter: string): void {
+    const { topology } = this.#ports.topologyLog
+    if (topology === undefined || !voterNames(topology).includes(voter)) return
     const step = this.#proposer?.current()
     if (step?.kind === 'prepare' || step?.kind === 'accept') this.#send(voter, step)
   }
@@ -251,9 +253,13 @@ export class TopologyConsensus {
     const { topology } = chain
     if (this.#closed || topology === undefined) return
     if (this.#proposer !== undefined && !this.#proposer.isOver) return
-    const value = this.#draft()
-    if (value === undefined && !completing) return
+    const draft = this.#draft()
+    if (draft === undefined && !completing) return
     const slot = topology.epoch + 1
+    // The first promises may not mention the accepted value. A proposer without a value would then give up, and its
+    // repeated attempts could keep every other proposer from finishing.
+    const { state } = this.#acceptor
+    const value = draft ?? (state.slot === slot ? state.accepted?.value : undefined)
     const round = slot === this.#lastSlot ? this.#lastRound + 1 : 1
     this.#proposer = new Proposer(this.#name, slot, voterNames(topology), value, round)
     this.#ballotMs = this.#ports.clock.monotonicMs()

@@ -3,8 +3,9 @@
  * are cut off.
  */
 
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { createTestCluster, TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 
 const epochs = (cluster: TestCluster): number[] => cluster.nodes.map((node) => node.core?.control.epoch ?? 0)
 
@@ -215,5 +216,46 @@ describe('topology changes', () => {
     third.disk.full = false
     await cluster.waitFor(() => epochs(cluster).every((epoch) => epoch >= 2), 5000)
     cluster.close()
+  })
+})
+
+describe('a proposal whose coordinator gets no further', () => {
+  /** Lets node-1 propose a change, which only it and `reached` get to accept. */
+  async function stalledProposal(reached: string) {
+    const cluster = await createTestCluster({ nodes: 7, network: { slowShare: 0 } })
+    onTestFinished(() => cluster.close())
+    await cluster.time.advance(3000)
+    let isStalled = false
+    cluster.network.hold(({ from, to, lane, type }) => {
+      if (from !== 'node-1' || lane !== 'control') return false
+      isStalled ||= type === FrameType.acceptValue
+      return isStalled && to !== reached
+    })
+    const group = { name: 'pair', replicationFactor: 2, partitionCount: 2 }
+    cluster.nodes[0]?.core?.control.propose({ kind: 'GroupCreated', group })
+    await cluster.waitFor(() => isStalled)
+    return cluster
+  }
+
+  it('is completed by a voter that has accepted it, although its own promise always comes last', async () => {
+    const cluster = await stalledProposal('node-2')
+    const { disk, core } = cluster.nodes[1] as TestNode
+    cluster.network.hold(
+      ({ from, type }) => from === 'node-1' && (type === FrameType.vote || type === FrameType.propose),
+    )
+    disk.slowness = 200
+    await cluster.time.advance(5000)
+    expect(core?.control.topology?.groups.map(({ name }) => name)).toContain('pair')
+  })
+
+  it('is not sent to a node without a vote, when a stream to that node opens', async () => {
+    const cluster = await stalledProposal('node-7')
+    expect(agreedTopology(cluster)?.voters.map(({ nodeId }) => nodeId)).not.toContain('node-7')
+    const types: number[] = []
+    cluster.network.onDelivery = (_, to, [type = 0]) => to === 'node-7' && types.push(type)
+    cluster.network.reset('node-1', 'node-7', 'control')
+    await cluster.time.advance(300)
+    expect(types).toContain(FrameType.peerHello)
+    expect(types).not.toContain(FrameType.acceptValue)
   })
 })
