@@ -108,6 +108,11 @@ export class Connection implements RoutedConnection {
     return this.#state.kind === 'connecting' || this.#state.kind === 'ready'
   }
 
+  /** Like `isOpen`, but also true while a stream waits for its last answers. */
+  get hasStream(): boolean {
+    return 'stream' in this.#state
+  }
+
   get isReady(): boolean {
     return this.#state.kind === 'ready'
   }

@@ -48,7 +48,7 @@ export interface WelcomedStream {
   readonly link: NodeLink
   readonly connection: Connection
   readonly incarnation: string
-  /** Encodes the stream's HELLO frame again. */
+  /** Encodes a HELLO frame that ends this stream and all later abandoned ones, but no later one that is in use. */
   hello(token: string): Uint8Array
 }
 
@@ -309,12 +309,12 @@ export class NodeLink implements BulkHost {
       onWrongCluster: (error) => this.#events.wrongCluster(this, error),
       onWelcome: (welcome) => {
         const { incarnation } = welcome
-        fences.onWelcome({
-          link: this,
-          connection,
-          incarnation,
-          hello: this.#encodeHello.bind(this, lane, streamNumber),
-        })
+        const welcomedNumber = streamNumber
+        const hello = (token: string): Uint8Array => {
+          const abandonedNumber = connection.hasStream ? streamNumber - 1 : streamNumber
+          return this.#encodeHello(lane, Math.max(welcomedNumber, abandonedNumber), token)
+        }
+        fences.onWelcome({ link: this, connection, incarnation, hello })
         this.#requireOwnNode(welcome)
         if (lane === 'bulk') this.#bulkIncarnation = incarnation
         else if (this.bulk.connection?.isReady && this.#bulkIncarnation !== incarnation)

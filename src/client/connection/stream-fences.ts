@@ -5,7 +5,8 @@
  * a session's stream when it welcomes another one of the same session and lane. An ordinary reconnection does that. But
  * each link has its own session, and a node can move to another link, for example from the address of a load balancer
  * to its own. The old stream is then *orphaned*, and the client *fences* it by repeating its HELLO on a short
- * connection. The repeated stream number ends no newer stream, so the HELLO does no harm if it reaches another node.
+ * connection. The HELLO has the number of the last abandoned stream, because the node may hold such a stream whose
+ * WELCOME was lost, and would refuse a lower number. It ends no newer stream, so it does no harm at another node.
  *
  * Invariant: a link takes only reads for a process that may still get other requests from an orphaned stream. A process
  * therefore has at most one orphaned stream for each lane.

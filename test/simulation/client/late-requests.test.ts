@@ -3,6 +3,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/index.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 import { primaryOf } from '../../harness/primary-of.ts'
 
 const BALANCER = 'balancer:7401'
@@ -62,5 +63,41 @@ describe.each(['its own address', 'a tunnel', 'the load balancer'] as const)(
       expect(messages).toEqual(['new'])
       await cluster.run(witness.lock(key, SOON))
     })
+  },
+)
+
+it.for(['its own address', 'a tunnel'] as const)(
+  'writes succeed at %s although the node still holds a later stream whose welcome was lost',
+  async (next) => {
+    const cluster = await createTestCluster({ network: { slowShare: 0 } })
+    onTestFinished(() => cluster.close())
+    const { network } = cluster
+    const [node, other] = cluster.nodes as [TestNode, TestNode]
+    let chosen = node
+    network.resolve = (host, address) => {
+      if (address === BALANCER) return chosen.address
+      return host === 'app' && address === node.address && next === 'a tunnel' ? undefined : address
+    }
+    const cache = await cluster.connect({ nodes: [BALANCER] })
+    const key = KEYS.find((one) => primaryOf(cache, one) === node.nodeId) as string
+    await cluster.run(cache.mget(KEYS))
+
+    let welcomes = 0
+    const release = network.hold(({ from, to, type }) => {
+      if (from !== node.nodeId || to !== 'app') return false
+      if (type === FrameType.welcome) welcomes++
+      return true
+    })
+    await cluster.run(cache.set(key, 'old', SOON).catch(() => {}))
+    network.reset('app', node.nodeId)
+    await cluster.waitFor(() => welcomes > 0)
+    chosen = other
+    network.lingerMs = () => 60_000
+    network.reset('app', node.nodeId)
+    network.lingerMs = undefined
+    release()
+
+    await cluster.run(cache.set(key, 'new'))
+    expect(await cluster.run(cache.get(key))).toBe('new')
   },
 )
