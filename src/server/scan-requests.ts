@@ -1,7 +1,7 @@
 /**
  * Lists the keys of a partition in pages. The keys are divided into buckets by the highest bits of their hash, and a
- * page has whole buckets. Pages are filled one at a time and in slices, so other calls need not wait for them. The
- * position is a hash, so an entry that exists all the time is listed exactly once.
+ * page has whole buckets. Pages are filled one at a time and in slices, so other calls need not wait for them, and the
+ * streams take turns. The position is a hash, so an entry that exists all the time is listed exactly once.
  */
 
 import { type Engine, type EntryIndex, Freshness, HASH_END } from '../engine/engine.ts'
@@ -52,7 +52,9 @@ export interface ScanRequestsPorts {
 export class ScanRequests {
   readonly #ports: ScanRequestsPorts
   readonly #replicas: ReplicaAccess
-  readonly #pages: Page[] = []
+  /** The waiting pages of each stream that has any, in the order of the streams' turns. */
+  readonly #queues = new Map<object, Page[]>()
+  #pageCount = 0
   readonly #slice: StreamSlice
   readonly #entries: EntryIndex[] = []
   /** The keys of the first page. */
@@ -68,7 +70,7 @@ export class ScanRequests {
   }
 
   /** SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys. */
-  execute({ op, body, requestId, sink, timeoutMs, access }: OperationContext): void {
+  execute({ op, body, requestId, sink, stream, timeoutMs, access }: OperationContext): void {
     const grants = access.keys(op.regionId)
     const { replicator, clock } = this.#ports
     this.#replicas.checkPartition(op)
@@ -77,7 +79,7 @@ export class ScanRequests {
     }
     const replica = this.#replicas.replicaForScan(op)
     if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
-    if (this.#pages.length >= PAGES_MAX)
+    if (this.#pageCount >= PAGES_MAX)
       throw new CacheError(
         'OVERLOADED',
         `${PAGES_MAX} pages of scans wait at this node: run fewer scans at a time`,
@@ -101,7 +103,9 @@ export class ScanRequests {
     const nextHash = op.bucket * BUCKET_HASHES
     // The page counts with its full size, so that a client that reads no answers gets few pages.
     outcome.wait(pattern.length + Math.min(op.bytesMax, SCAN_BYTES_MAX))
-    this.#pages.push({
+    const pages = this.#queues.get(stream) ?? []
+    this.#queues.set(stream, pages)
+    pages.push({
       op: request,
       outcome,
       needsConfirmation,
@@ -111,14 +115,16 @@ export class ScanRequests {
       count: 0,
       begunMs: undefined,
     })
-    if (this.#pages.length === 1) this.#run()
+    if (++this.#pageCount === 1) this.#run()
   }
 
   #run(): void {
     const nowMs = this.#ports.clock.monotonicMs()
     const finishers: (() => void)[] = []
     this.#slice.begin(nowMs)
-    for (let page = this.#pages[0]; page !== undefined && !this.#slice.isOver; page = this.#pages[0]) {
+    for (const [stream, pages] of this.#queues) {
+      const [page] = pages
+      if (page === undefined || this.#slice.isOver) break
       const { outcome } = page
       try {
         if (!this.#fill(page, nowMs)) break
@@ -126,7 +132,11 @@ export class ScanRequests {
       } catch (error) {
         finishers.push(() => outcome.fail(toCacheError(error)))
       }
-      this.#pages.shift()
+      pages.shift()
+      this.#pageCount--
+      // The loop visits a stream again that is added at the end of the map.
+      this.#queues.delete(stream)
+      if (pages.length > 0) this.#queues.set(stream, pages)
       this.#keys.clear()
     }
     // The pages are answered last, because an answer may start the client's next request.

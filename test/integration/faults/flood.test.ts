@@ -9,9 +9,10 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { Keepalive } from '../../../src/adapters/grpc/keepalive.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { sealFrame } from '../../../src/wire/frames.ts'
+import { FrameType, openFrame, sealFrame } from '../../../src/wire/frames.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
+import { Status } from '../../../src/wire/results.ts'
 import { partitionOfKey, setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { RawClient, type RawResult } from '../../support/protocol/raw-client.ts'
@@ -114,14 +115,27 @@ describe.runIf(platform() === 'linux')('a node that is flooded from one address'
     await expectServed(early, 50)
     await expectServed(late, 50)
     await expectServed(await honest(), 10)
-    // Check that the other clients were served while most of the flood's scans were still waiting. A stream whose scans
-    // had finished would have received at least one response for each frame that it sent.
-    const answered = scanning.filter(
-      ({ received }) => received.filter((type) => type === Http2Frame.data).length > FRAMES,
-    )
-    expect(answered.length).toBeLessThan(scanning.length / 2)
+    expect((await retryWhileIsolated(() => late.request((w) => writeScan(w, 'none')))).status).toBe(Status.ok)
+    // Check that the other clients were served while most of the flood's scans were still waiting.
+    const answered = scanning.reduce((sum, connection) => sum + answeredScans(connection), 0)
+    expect(answered).toBeGreaterThan(0)
+    expect(answered).toBeLessThan((scanning.length * FRAMES * SCANS_PER_FRAME) / 2)
   })
 })
+
+/** Counts the results on a connection. A response has a head of five bytes, and a page without keys takes seven. */
+function answeredScans({ payloads }: RawHttp2): number {
+  const bytes = Buffer.concat(payloads)
+  let count = 0
+  for (let start = 5; start < bytes.length; ) {
+    const end = start + bytes.readUInt32BE(start - 4)
+    if (end > bytes.length) break
+    const body = openFrame(bytes, start, end)
+    if (body[0] === FrameType.response) count += (body.length - 5) / 7
+    start = end + 5
+  }
+  return count
+}
 
 /**
  * Retries the call, as a real client would, while the node reports that it has lost contact with the cluster. Any other
@@ -154,7 +168,7 @@ function helloMessage(session: number): Uint8Array {
     clusterId: '',
     clientName: 'flood',
     token: '',
-    timeoutMs: 1000,
+    timeoutMs: PATIENT.timeout,
   })
 }
 
@@ -176,11 +190,11 @@ function reads(frame: number): Uint8Array {
 }
 
 function scans(frame: number): Uint8Array {
-  const pattern = Buffer.from(HEAVY_PATTERN)
-  const partition = partitionOfKey('{flood}', PARTITIONS)
-  return request(frame, SCANS_PER_FRAME, (w) => {
-    writeOperationStart(w, Opcode.scan, 0, 0)
-    for (const field of [0, 0, partition, 0, 100_000]) w.varint(field)
-    w.blob(pattern)
-  })
+  return request(frame, SCANS_PER_FRAME, (w) => writeScan(w, HEAVY_PATTERN))
+}
+
+function writeScan(w: ByteWriter, pattern: string): void {
+  writeOperationStart(w, Opcode.scan, 0, 0)
+  for (const field of [0, 0, partitionOfKey('{flood}', PARTITIONS), 0, 100_000]) w.varint(field)
+  w.blob(Buffer.from(pattern))
 }

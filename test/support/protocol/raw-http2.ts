@@ -52,6 +52,8 @@ export class RawHttp2 {
   readonly socket: Socket
   /** Types of the frames that arrived. */
   readonly received: number[] = []
+  /** The payloads of the DATA frames that arrived. */
+  readonly payloads: Buffer[] = []
   /** The error code and debug text of the received GOAWAY frame, if there was one. */
   goAway: { readonly code: number; readonly text: string } | undefined
   closed = false
@@ -103,6 +105,7 @@ export class RawHttp2 {
       const frame = this.#rest.subarray(0, end)
       this.#rest = this.#rest.subarray(end)
       this.received.push(frame[3] as number)
+      if (frame[3] === Http2Frame.data) this.payloads.push(frame.subarray(9))
       if (frame[3] === Http2Frame.ping && frame[4] !== ACK && this.answersPings)
         this.write(http2Frame(Http2Frame.ping, ACK, 0, frame.subarray(9)))
       if (frame[3] === Http2Frame.goAway)
