@@ -48,6 +48,10 @@ const STEP_SHARE = 1 / 256
 const RESEND_SHARE = 1 / 512
 /** The smallest room, as a share of the limit. Without it, a memory leak in one node could empty the whole cluster. */
 const ROOM_SHARE_MIN = 1 / 8
+/** If that room does not fit, the node would refuse all writes. The room then shrinks, down to this share. */
+const WRITABLE_ROOM_SHARE_MIN = 1 / 32
+/** A room fits if it leaves this share of the limit for garbage, and for writes that arrive before eviction. */
+const WRITE_RESERVE_SHARE = 1 / 32
 /** The backlog begins to lend its memory at this share of the room, so before the first entry is evicted. */
 const LENDING_FROM_SHARE = 0.95
 /** How long memory is kept free for a large value that was refused. Its sender tries again much sooner. */
@@ -93,8 +97,16 @@ export class EntryRoom {
     const garbageBytes = this.#ignoresGarbage ? engine.reusableBytes + engine.entriesBytes - heldBytes : 0
     const growthBytes = Math.max(0, backlogBytes - memory.held('backlog'))
     const otherBytes = memory.busyBytes + growthBytes - garbageBytes - heldBytes
-    const roomBytes = Math.max(memory.highBytes - otherBytes, memory.limitBytes * ROOM_SHARE_MIN)
+    const roomBytes = Math.max(memory.highBytes - otherBytes, this.#leastRoomBytes(heldBytes + garbageBytes))
     return { heldBytes, roomBytes: Math.floor(roomBytes) }
+  }
+
+  /** @param entriesBytes the memory of the entries and of their garbage */
+  #leastRoomBytes(entriesBytes: number): number {
+    const { limitBytes, fullBytes, totalBytes, incomingBytes } = this.#parts.memory
+    const otherBytes = totalBytes - entriesBytes - incomingBytes
+    const fittingBytes = fullBytes - otherBytes - limitBytes * WRITE_RESERVE_SHARE
+    return Math.max(limitBytes * WRITABLE_ROOM_SHARE_MIN, Math.min(limitBytes * ROOM_SHARE_MIN, fittingBytes))
   }
 
   /** Divides the room again if the entries or the other memory have changed enough. Call it after storing entries. */
