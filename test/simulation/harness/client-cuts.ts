@@ -6,6 +6,8 @@ import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts
 
 const DIRECTIONS = ['both ways', 'both ways', 'towards the nodes', 'towards the client'] as const
 const RESETS = ['without a reset', 'without a reset', 'with a reset first', 'with a reset last'] as const
+/** The shortest retransmission timeout of Linux. After it, TCP only repeats data that has not been acknowledged. */
+const RETRANSMISSION_MS = 200
 
 export class ClientCuts {
   count = 0
@@ -33,8 +35,10 @@ export class ClientCuts {
   /**
    * Cuts the client on `host` off from one of the candidates, or sometimes from several. Two of three cuts last longer
    * than the default timeout of a call.
+   * @param stallsSenders whether a node stops sending once the client's acknowledgements are missing, as with TCP.
+   * Otherwise its notices keep arriving, and the client takes them for signs of life.
    */
-  cut(host: string, candidates: readonly TestNode[]): void {
+  cut(host: string, candidates: readonly TestNode[], { stallsSenders = false } = {}): void {
     const { network, time } = this.#cluster
     const random = this.#random
     const first = candidates[this.#between(0, Math.max(0, candidates.length - 1))]
@@ -53,6 +57,14 @@ export class ClientCuts {
     this.#say(`${host} is cut off from ${nodeIds.join(', ')} for ${ms} ms, ${direction}, ${reset}`)
     for (const route of routes) network.cut(...route)
     if (reset === 'with a reset first') for (const nodeId of nodeIds) network.reset(host, nodeId)
+    const stall = (): void => {
+      for (const nodeId of nodeIds) {
+        routes.push([nodeId, host])
+        network.cut(nodeId, host)
+      }
+    }
+    if (stallsSenders && direction === 'towards the nodes' && ms > RETRANSMISSION_MS)
+      time.after(RETRANSMISSION_MS, () => this.#ends.has(end) && stall())
     const end = (): void => {
       this.#ends.get(end)?.cancel()
       this.#ends.delete(end)
