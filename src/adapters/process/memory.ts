@@ -8,7 +8,7 @@ import {
   HEAP_ALLOCATOR,
   type ProcessMemory,
 } from '../../kernel/memory/process-memory.ts'
-import { allocationListeners } from '../system/allocated-bytes.ts'
+import { allocationListeners, noteAllocated } from '../system/allocated-bytes.ts'
 import { IS_NODE } from '../system/runtime.ts'
 import { GarbageLimit } from './garbage-limit.ts'
 import { loadNativeMemory, type NativeMemory } from './native-memory.ts'
@@ -86,6 +86,10 @@ export class SystemMemory implements ProcessMemory {
     // Measure the memory again before forcing an expensive garbage collection. The listener may just have released
     // enough spare memory to make the collection unnecessary.
     this.#garbage?.enforce(isUrgent && (this.#measure() ?? bytes) > this.#urgentBytes)
+  }
+
+  noteAllocated(bytes: number): void {
+    noteAllocated(bytes)
   }
 
   collect(): void {

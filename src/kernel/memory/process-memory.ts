@@ -18,6 +18,8 @@ export interface ProcessMemory {
   watch(listener: (bytes: number) => void, onPause?: (startMs: number, endMs: number) => void): void
   /** Takes a sample now. The node calls this periodically, because memory also changes while it is idle. */
   sample(): void
+  /** Counts temporary buffers that no adapter sees, so that a sample follows before much garbage has built up. */
+  noteAllocated(bytes: number): void
   /**
    * Runs a full garbage collection, and then measures the memory usage. The collection pauses the node for some tens of
    * milliseconds.

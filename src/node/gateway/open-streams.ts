@@ -36,6 +36,7 @@ export interface OpenStreamsPorts {
   readonly audit: Audit
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
+  noteAllocated(bytes: number): void
 }
 
 export class OpenStreams {
@@ -52,7 +53,7 @@ export class OpenStreams {
   readonly serve: CacheStreams<Caller> = async (method, request, call, caller) => {
     if (this.#isStopped) throw stoppingError()
     if (call.signal.aborted) throw abortedError(call.signal)
-    const { gateways, scheduler, valueBytesMax } = this.#ports
+    const { gateways, scheduler, valueBytesMax, noteAllocated } = this.#ports
     const controller = new AbortController()
     const { signal } = controller
     const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
@@ -82,7 +83,16 @@ export class OpenStreams {
         checkPermission()
         signal.throwIfAborted()
         const fail = (error: CacheError): void => controller.abort(error)
-        await FEEDS[method](request, { client, outbox, options, ended, fail, scheduler, valueBytesMax })
+        await FEEDS[method](request, {
+          client,
+          outbox,
+          options,
+          ended,
+          fail,
+          scheduler,
+          valueBytesMax,
+          noteAllocated,
+        })
       })
     } catch (error) {
       controller.abort(toCacheError(error))

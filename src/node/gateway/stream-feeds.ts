@@ -28,6 +28,7 @@ export interface FeedPorts {
   fail(error: CacheError): void
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
+  noteAllocated(bytes: number): void
 }
 
 type Feeds = {
@@ -62,6 +63,8 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
     })
   }
   const onMessage = (raw: RawValue, channel: string): void => {
+    // Each subscription gets a frame of its own, also if the message is then dropped.
+    ports.noteAllocated(raw.bytes.length)
     if (outbox.isFull) {
       reportGap()
       return
