@@ -459,6 +459,7 @@ function processContext(parts: NodeParts, services: LateService[]): ProcessConte
     lastStop: parts.lastStop,
     readiness: parts.readiness,
     transfers,
+    noteAllocated: (bytes) => processMemory?.noteAllocated(bytes),
     admin,
     guardedAdmin: auditedAdmin(guardedApi, audit),
     tokens: ownTokens(core),

@@ -22,7 +22,7 @@ export function gatewayModule(node: NodeContext, host: ProcessContext): NodeModu
     gateways,
     table: () => node.dataPlane?.access,
     valueBytesMax: options.valueBytesMax,
-    noteAllocated: (bytes) => node.ports.processMemory?.noteAllocated(bytes),
+    noteAllocated: host.noteAllocated,
   })
   return {
     start: () => {

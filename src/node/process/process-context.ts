@@ -23,6 +23,8 @@ export interface ProcessContext {
   readonly compression: Compression
   /** Undefined in an embedded node. */
   readonly transfers: TransferBudget | undefined
+  /** Reports temporary buffers to the node's memory sampling. */
+  readonly noteAllocated: (bytes: number) => void
   readonly lastStop: () => LastStop
   readonly readiness: Readiness
   /** Modules register their calls of the admin API here. */

@@ -38,7 +38,7 @@ export class ClientCuts {
    * @param stallsSenders whether a node stops sending once the client's acknowledgements are missing, as with TCP.
    * Otherwise its notices keep arriving, and the client takes them for signs of life.
    */
-  cut(host: string, candidates: readonly TestNode[], { stallsSenders = false } = {}): void {
+  cut(host: string, candidates: readonly TestNode[], stallsSenders = false): void {
     const { network, time } = this.#cluster
     const random = this.#random
     const first = candidates[this.#between(0, Math.max(0, candidates.length - 1))]

@@ -97,7 +97,7 @@ export class Obstacles {
       const host = pick(this.#random, hosts)
       const spared = pick(this.#random, this.#reachable(host))
       const others = this.#cluster.nodes.filter((node) => node !== spared && !this.#cuts.isCut(host, node))
-      this.#cuts.cut(host, others, { stallsSenders: true })
+      this.#cuts.cut(host, others, true)
     }
     while (this.#cuts.isAnyCut) await sleep(time, POLL_MS)
     await sleep(time, RETURN_MS)
