@@ -53,8 +53,7 @@ export const FAST_FILES: readonly string[] = [
   'integration/nodes/kill.test.ts',
   ...testsIn(
     'simulation',
-    `security/access client/client guarantees/guarantees membership/membership guarantees/random-runs sites/imports
-    tags/tags`,
+    'security/access guarantees/guarantees membership/membership guarantees/random-runs',
   ),
 ]
 
@@ -66,7 +65,9 @@ export const SLOW_FILES: readonly string[] = [
     engine/tag-index fuzz/parsers repository/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash
     admin/wrong-arguments admin/export/entry-line backup/restore-run client/codecs/plain-writer client/codecs/value-codec
     engine/table-memory topology/partition-count
-    engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property`,
+    engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property
+    adapters/pem adapters/tls-port adapters/jwt/jwt-verifier client/codecs/shapes engine/policies.property
+    security/access.property security/audit-log snapshot/snapshot.property topology/apply-change.property`,
   ),
   ...testsIn(
     'cluster',
@@ -78,6 +79,8 @@ export const SLOW_FILES: readonly string[] = [
     client/stores/write-through integrations/unstorage integrations/wrong-arguments
     integrations/alike integrations/session-stores.property client/counting
     proxy/argument-budget proxy/conflicts proxy/hash-reads proxy/rename
-    proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm`,
+    proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm
+    client/entry client/connect client/tracing client/client-metrics client/get-or-set.property client/stores/read-through
+    integrations/keyv node/roles node/hostile-peer-frames node/dashboard replication/sets.simulated`,
   ),
 ]
