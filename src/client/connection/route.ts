@@ -359,7 +359,11 @@ export class Route {
     const attempt = this.#attempt
     if (attempt?.failure === undefined) {
       if (askedMs <= trouble.reached.sinceMs || !this.#hasWaitedEnough(answer)) return
-      if (trouble.failedTunnels > 0) this.#probeDirectWay(trouble)
+      if (trouble.failedTunnels > 0) {
+        // A probe's stream gets its whole time limit. Otherwise a slow WELCOME would start one probe after another.
+        if (attempt?.dialledMs !== undefined) return
+        this.#probeDirectWay(trouble)
+      }
       this.turnTo(relayAddress)
     }
     // An earlier failure proves nothing, because the node may have started since.

@@ -391,6 +391,21 @@ describe('when new connections become slow, while the open ones stay fast', () =
 })
 
 describe('a node that is only slow', () => {
+  it.for([600, 1200, 2500])('is reached again if it takes %i ms to authenticate a client', async (ms) => {
+    let pause = async () => {}
+    const identify = () => pause().then(() => ({ name: 'shop', roles: ['admin'], proof: 'token' as const }))
+    const { cluster, cache, target, key, sent } = await start(
+      { authenticator: { identify } },
+      { auth: { token: 'right' }, timeout: '20s' },
+    )
+    await cluster.run(cache.set(key, 1))
+    pause = () => new Promise((resolve) => cluster.time.after(ms, resolve))
+    const hellosBefore = sent(FrameType.hello)
+    cluster.network.reset('app', target.nodeId)
+    expect(await cluster.run(cache.get(key))).toBe(1)
+    expect(sent(FrameType.hello) - hellosBefore).toBeLessThan(20)
+  })
+
   it.for([200, 450, 700, 900])(
     'gets no tunnel while its event loop stalls for %i ms at a time',
     async (stallMs) => {
