@@ -67,8 +67,6 @@ export interface PeerStreamPolicy {
    * stream resets it.
    */
   readonly steadyMs?: number
-  /** Whether the owner closes the stream after a failed attempt. A timeout then raises the limit of the next stream. */
-  readonly isSingleAttempt?: boolean
 }
 
 export interface PeerStreamPorts {
@@ -82,6 +80,8 @@ export interface PeerStreamPorts {
    * map.
    */
   readonly slowAddresses?: SlowAddresses
+  /** Set if the owner closes each stream after a failed attempt. A timeout then raises the limit of the next stream. */
+  readonly passedOnTimeouts?: SlowAddresses
   /** The IP addresses that are dialled instead of the names of peers. By default, only names are dialled. */
   readonly peerIps?: PeerIps
   /** Called when the peer at the address has failed to prove that it is a node of the cluster. */
@@ -157,7 +157,7 @@ export class PeerStream {
     this.#policy = policy
     this.#ports = ports
     this.#handler = handler
-    this.#limit = new ConnectLimit(ports.slowAddresses ?? new Map())
+    this.#limit = new ConnectLimit(ports.slowAddresses ?? new Map(), undefined, ports.passedOnTimeouts)
   }
 
   /** The process at the other end; undefined while the stream is not open. */
@@ -198,13 +198,13 @@ export class PeerStream {
           if (this.stream === stream) this.#handler.drained?.()
         },
         closed: (error) => {
-          if (error?.failure === 'timeout' && this.#stateOf(stream)?.is === 'dialling') this.#onTimeout()
+          if (error?.failure === 'timeout' && this.#stateOf(stream)?.is === 'dialling') this.#limit.timedOut()
           this.#ended(stream, error)
         },
       },
     )
     const timer = scheduler.after(connectTimeoutMs + WELCOME_TIMEOUT_MS, () => {
-      this.#onTimeout()
+      this.#limit.timedOut()
       this.#abort(stream, this.#unavailable(`${this.#name} accepted a connection and does not answer`))
     })
     const proof = this.#identity.access?.opening(this.#ports.random)
@@ -255,11 +255,6 @@ export class PeerStream {
 
   get #name(): string {
     return this.target.nodeId ?? this.target.address
-  }
-
-  #onTimeout(): void {
-    this.#limit.timedOut()
-    if (this.#policy.isSingleAttempt === true) this.#limit.passOn()
   }
 
   #unavailable(message: string): CacheError {

@@ -16,7 +16,7 @@ import { backoffMs } from './backoff.ts'
 
 /**
  * Maps each address that was slow to connect to its connect timeout, in milliseconds. The timeout is derived from the
- * duration of the last successful attempt, or from the timeout of a stream that made only one attempt.
+ * duration of the last successful attempt.
  */
 export type SlowAddresses = Map<string, number>
 
@@ -28,6 +28,7 @@ const ADDRESSES_MAX = 1024
 export class ConnectLimit {
   readonly #slow: SlowAddresses
   readonly #firstMs: number
+  readonly #passedOn: SlowAddresses | undefined
   /** The minimum timeout of the next attempt. */
   #nextMs: number
   #attempt = { address: '', startMs: 0, limitMs: 0 }
@@ -42,15 +43,21 @@ export class ConnectLimit {
    */
   #outage: 'none' | 'timed-out' | 'replaced' = 'none'
 
-  constructor(slow: SlowAddresses, firstMs: number = CONNECT_LIMIT_FIRST_MS) {
+  /**
+   * @param passedOn is shared by streams that make only one attempt each. After a timeout, the next of them begins with
+   * the raised limit. Other streams must not, because a timeout does not show that the address is slow.
+   */
+  constructor(slow: SlowAddresses, firstMs: number = CONNECT_LIMIT_FIRST_MS, passedOn?: SlowAddresses) {
     this.#slow = slow
+    this.#passedOn = passedOn
     this.#firstMs = firstMs
     this.#nextMs = firstMs
   }
 
   /** Records the start of an attempt, and returns its timeout in whole milliseconds. */
   begin(address: string, nowMs: number): number {
-    const limitMs = Math.ceil(Math.max(this.#nextMs, this.#slow.get(address) ?? 0))
+    const learnedMs = Math.max(this.#slow.get(address) ?? 0, this.#passedOn?.get(address) ?? 0)
+    const limitMs = Math.ceil(Math.max(this.#nextMs, learnedMs))
     this.#attempt = { address, startMs: nowMs, limitMs }
     return limitMs
   }
@@ -64,19 +71,16 @@ export class ConnectLimit {
     if (limitMs >= LIMIT_MS_MAX) this.#nextMs = this.#firstMs
     else this.#nextMs = hasSufficed ? limitMs : doubled(limitMs)
     if (this.#outage === 'none') this.#outage = 'timed-out'
-  }
-
-  /** Lets the next stream to the address begin with the timeout that this stream would use for its next attempt. */
-  passOn(): void {
-    const { address } = this.#attempt
-    this.#remember(address, Math.max(this.#nextMs, this.#slow.get(address) ?? 0))
+    if (this.#passedOn !== undefined && (this.#passedOn.get(address) ?? 0) <= limitMs)
+      this.#remember(this.#passedOn, address, this.#nextMs)
   }
 
   /** Records that the current attempt has completed its handshake. */
   succeeded(nowMs: number): void {
     const { address, startMs } = this.#attempt
     const limitMs = doubled(nowMs - startMs)
-    this.#remember(address, limitMs)
+    this.#remember(this.#slow, address, limitMs)
+    this.#passedOn?.delete(address)
     this.#nextMs = this.#firstMs
     this.#usualMs = Math.max(this.#firstMs, limitMs)
     this.#outage = 'none'
@@ -95,8 +99,7 @@ export class ConnectLimit {
     return true
   }
 
-  #remember(address: string, limitMs: number): void {
-    const slow = this.#slow
+  #remember(slow: SlowAddresses, address: string, limitMs: number): void {
     slow.delete(address)
     if (limitMs > this.#firstMs) slow.set(address, limitMs)
     // The map is not empty here, so it has a first key, which is the oldest.

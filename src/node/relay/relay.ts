@@ -61,6 +61,7 @@ export class Relay implements RelayPort, NodeModule {
       ...ports,
       identity: node.control.identity,
       writer: new ByteWriter(64),
+      passedOnTimeouts: new Map(),
       changed: (tunnel) => this.#onChange(tunnel),
     }
     this.#stallCheck = onDemand(ports.scheduler, STALLED_MS / 2, () => this.#endStalled())

@@ -39,7 +39,7 @@ export class RelayedTunnel implements Tunnel {
     this.target = target
     this.#caller = caller
     this.#ports = ports
-    this.#peer = new PeerStream(target, ports.identity, { lane: 'relay', isSingleAttempt: true }, ports, {
+    this.#peer = new PeerStream(target, ports.identity, { lane: 'relay' }, ports, {
       opened: (_peer, stream) => {
         stream.send(encodeTunnelCaller(caller.address, this.secondRelay && target.nodeId))
         if (this.secondRelay === undefined) this.#onOpened()

@@ -390,6 +390,31 @@ describe('when new connections become slow, while the open ones stay fast', () =
   )
 })
 
+describe('after new connections to a node have failed for a while', () => {
+  it('the timeouts of tunnels do not slow the reconnections of the nodes', async () => {
+    const { cluster, cache, first, target, third, key } = await start()
+    await cluster.run(cache.set(key, 1))
+    cluster.network.resolve = (_from, address) => (address === target.address ? undefined : address)
+    cluster.network.reset('app', target.nodeId)
+    for (let i = 0; i < 120; i++) {
+      void cache.get(key).catch(String)
+      await cluster.time.advance(500)
+    }
+    cluster.network.resolve = undefined
+    await cluster.time.advance(20_000)
+
+    for (const { nodeId } of [first, third]) {
+      cluster.network.cut(nodeId, target.nodeId)
+      cluster.network.reset(nodeId, target.nodeId)
+    }
+    await cluster.time.advance(3300)
+    cluster.network.healAll()
+    await cluster.time.advance(2000)
+    const isLinked = ({ core }: TestNode) => core?.control.linkTo(target.nodeId).linked
+    expect([first, third].map(isLinked)).toEqual([true, true])
+  })
+})
+
 describe('a node that is only slow', () => {
   it.for([600, 1200, 2500])('is reached again if it takes %i ms to authenticate a client', async (ms) => {
     let pause = async () => {}
