@@ -137,7 +137,9 @@ export class SegmentPool {
   }
 }
 
+/** Counts a refused allocation, and returns its error. */
 export function memoryFull(memory: MemoryAccount): CacheError {
+  memory.refusalCount++
   return new CacheError(
     'OVERLOADED',
     `the node holds ${memory.totalBytes} of ${memory.limitBytes} bytes; nothing was stored. ` +

@@ -86,6 +86,8 @@ export class MemoryAccount {
    * (`rest`), because a failed allocation would lose the partition that is being loaded.
    */
   isLoading = false
+  /** How often a write or an allocation has been refused for lack of memory. */
+  refusalCount = 0
   readonly #usualRestBytes: number
   readonly #tightBytes: number
   #jobBytes: number

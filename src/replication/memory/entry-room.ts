@@ -48,8 +48,10 @@ const STEP_SHARE = 1 / 256
 const RESEND_SHARE = 1 / 512
 /** The smallest room, as a share of the limit. Without it, a memory leak in one node could empty the whole cluster. */
 const ROOM_SHARE_MIN = 1 / 8
-/** If that room does not fit, the node would refuse all writes. The room then shrinks, down to this share. */
+/** If that room does not fit and a write is refused, the room shrinks, down to this share. */
 const WRITABLE_ROOM_SHARE_MIN = 1 / 32
+/** The room can shrink without a further refusal until ROOM_SHARE_MIN has fitted for this long. */
+const SHRINKING_MS = 60_000
 /** A room fits if it leaves this share of the limit for garbage, and for writes that arrive before eviction. */
 const WRITE_RESERVE_SHARE = 1 / 32
 /** The backlog begins to lend its memory at this share of the room, so before the first entry is evicted. */
@@ -75,6 +77,10 @@ export class EntryRoom {
   #dividedAtOverheadBytes = 0
   /** Monotonic time until which `engine.awaitedValueBytes` is kept free. */
   #reservedUntilMs = 0
+  /** Monotonic time until which the room may fall below ROOM_SHARE_MIN. */
+  #shrinksUntilMs = 0
+  /** `memory.refusalCount` at the last measurement. */
+  #seenRefusals = 0
 
   constructor(parts: EntryRoomParts) {
     this.#parts = parts
@@ -103,10 +109,16 @@ export class EntryRoom {
 
   /** @param entriesBytes the memory of the entries and of their garbage */
   #leastRoomBytes(entriesBytes: number): number {
-    const { limitBytes, fullBytes, totalBytes, incomingBytes } = this.#parts.memory
+    const { limitBytes, fullBytes, totalBytes, incomingBytes, refusalCount } = this.#parts.memory
+    const nowMs = this.#parts.clock.monotonicMs()
+    // A spike of memory that refuses nothing must not evict entries throughout the cluster.
+    const mayShrink = refusalCount > this.#seenRefusals || nowMs < this.#shrinksUntilMs
+    this.#seenRefusals = refusalCount
     const otherBytes = totalBytes - entriesBytes - incomingBytes
     const fittingBytes = fullBytes - otherBytes - limitBytes * WRITE_RESERVE_SHARE
-    return Math.max(limitBytes * WRITABLE_ROOM_SHARE_MIN, Math.min(limitBytes * ROOM_SHARE_MIN, fittingBytes))
+    if (!mayShrink || fittingBytes >= limitBytes * ROOM_SHARE_MIN) return limitBytes * ROOM_SHARE_MIN
+    this.#shrinksUntilMs = nowMs + SHRINKING_MS
+    return Math.max(limitBytes * WRITABLE_ROOM_SHARE_MIN, fittingBytes)
   }
 
   /** Divides the room again if the entries or the other memory have changed enough. Call it after storing entries. */

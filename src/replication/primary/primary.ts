@@ -166,6 +166,7 @@ export class Primary {
     if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
       this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
       if (this.#parts.memory.level === 'full') {
+        this.#parts.memory.refusalCount++
         throw new CacheError(
           'OVERLOADED',
           'the memory of this node is full: raise memory.limit, or add nodes',
