@@ -112,11 +112,11 @@ export class Registration implements SubscriptionState {
    * Sets the number of subscribers that this subscription counts as, and resolves once the nodes know it.
    * @throws CacheError if they were not reached in time. The attempts then continue in the background.
    */
-  async setWeight(weight: number): Promise<void> {
+  async setWeight(weight: number, deadline: Deadline): Promise<void> {
     this.weight = weight
     this.revision++
     try {
-      await this.#coverAllPartitions({ ...this.#services.deadline(undefined) })
+      await this.#coverAllPartitions({ ...deadline })
     } finally {
       this.check()
     }

@@ -7,7 +7,9 @@
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'
+import { RegionCalls } from '../../client/calls/region-calls.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
+import { SharedSubscription, type SharingSubscriber } from '../../client/messages/shared-subscription.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
 import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watching/watch.ts'
 import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -49,8 +51,20 @@ const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTyp
   evict: 'CHANGE_EVICT',
 }
 
+interface Subscriber extends SharingSubscriber {
+  onMessage(raw: RawValue, channel: string): void
+}
+
+/**
+ * The subscriptions of one client, by region and name. Streams share them, because a copy of each message for each
+ * stream could exhaust the node's memory in a burst.
+ */
+function sharedSubscriptions(): Map<string, SharedSubscription<RawValue, Subscriber>> {
+  return new Map()
+}
+
 async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts): Promise<void> {
-  const { client, outbox, options } = ports
+  const { outbox } = ports
   /** The newest queued reply, if it is a gap. It covers further losses too, so no second gap is queued. */
   let trailingGap: object | undefined
   const reportGap = (): void => {
@@ -63,8 +77,6 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
     })
   }
   const onMessage = (raw: RawValue, channel: string): void => {
-    // Each subscription gets a frame of its own, also if the message is then dropped.
-    ports.noteAllocated(raw.bytes.length)
     if (outbox.isFull) {
       reportGap()
       return
@@ -76,9 +88,44 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
     }, channel.length + raw.bytes.length)
   }
   const name = nameOrPattern(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
-  await client.subscribe(name, onMessage, { ...options, onMissed: reportGap })
-  outbox.start({ started: {} })
-  await ports.ended
+  await share(name, { onMessage, interrupted: reportGap }, ports)
+}
+
+/** Starts the stream once the subscriber is registered, and removes the subscriber when the stream ends. */
+async function share(name: string | KeyPattern, subscriber: Subscriber, ports: FeedPorts): Promise<void> {
+  const { client, outbox, options, ended, noteAllocated } = ports
+  const { core, handle } = client
+  const all = core.features.get(sharedSubscriptions)
+  const key = JSON.stringify([handle.name, name])
+  const shared =
+    all.get(key) ??
+    new SharedSubscription<RawValue, Subscriber>(
+      new RegionCalls(core, handle),
+      name,
+      deliverer(noteAllocated),
+    )
+  all.set(key, shared)
+  shared.subscribers.add(subscriber)
+  try {
+    await Promise.race([shared.update(core.timeoutMs(options)), ended])
+    if (options.signal?.aborted !== true) outbox.start({ started: {} })
+    await ended
+  } finally {
+    shared.subscribers.delete(subscriber)
+    if (shared.subscribers.size === 0) all.delete(key)
+    // If a node is not reached now, it learns the number of subscribers when the connection is restored.
+    shared.update().catch(() => {})
+  }
+}
+
+function deliverer(
+  noteAllocated: FeedPorts['noteAllocated'],
+): (subscribers: ReadonlySet<Subscriber>, raw: RawValue, channel: string) => void {
+  return (subscribers, raw, channel) => {
+    // Each subscription gets a frame of its own, also if the message is then dropped.
+    noteAllocated(raw.bytes.length)
+    for (const one of subscribers) one.onMessage(raw, channel)
+  }
 }
 
 /**

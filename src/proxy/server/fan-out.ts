@@ -6,22 +6,13 @@
  *   lost.
  * - Once `join` or `leave` has resolved, the nodes know how many subscribers share the subscription. This number is
  *   sent as the subscription's weight.
- *
- * Nodes with a protocol version below 10 ignore weights, and count each subscription as one subscriber. While the
- * cluster has such a node, the proxy adds a placeholder subscription for each further subscriber. Placeholders have
- * weight 0, so old and new nodes arrive at the same count.
  */
 
 import { RegionCalls } from '../../client/calls/region-calls.ts'
 import { RegionHandle } from '../../client/calls/target.ts'
 import type { ClientCore } from '../../client/client-core.ts'
-import type { OpenSubscription } from '../../client/messages/messaging.ts'
-import {
-  type ChannelPattern,
-  countSubscribers,
-  openSubscription,
-} from '../../client/messages/messaging-calls.ts'
-import { WEIGHTS_VERSION } from '../../wire/messages.ts'
+import { countSubscribers } from '../../client/messages/messaging-calls.ts'
+import { SharedSubscription, type SharingSubscriber } from '../../client/messages/shared-subscription.ts'
 import { channelOf, channelPatternOf, nameOf } from '../data/names.ts'
 import { bytesOf, type Value } from '../data/values.ts'
 import { type Binary, encodeReply, type Protocol } from '../resp/reply.ts'
@@ -40,13 +31,11 @@ export type Prefix = '' | 'p'
 
 export type EncodedPush = Readonly<Record<Protocol, Binary>>
 
-export interface Subscriber {
+export interface Subscriber extends SharingSubscriber {
   /** Sends a message to the Redis client, after the replies that are already queued. */
   push(message: EncodedPush): void
   /** Called when a message was skipped because it is encrypted, or when the outcome of a PUBLISH is unknown. */
   missed(): void
-  /** Called when messages for this subscriber may have been lost. */
-  interrupted(): void
   /**
    * Called when the cluster is unreachable or rejects the token. A Redis client that only waits for messages would not
    * otherwise notice the problem.
@@ -54,20 +43,7 @@ export interface Subscriber {
   disconnected(): void
 }
 
-interface Topic {
-  readonly prefix: Prefix
-  readonly name: Binary
-  readonly target: string | ChannelPattern
-  readonly subscribers: Set<Subscriber>
-  shared?: OpenSubscription
-  readonly placeholders: OpenSubscription[]
-  /**
-   * The latest request that updates this subscription on the nodes. Only one such request runs at a time, and changes
-   * made meanwhile are combined into the next request.
-   */
-  lastUpdate: Promise<void>
-  isUpdateDue: boolean
-}
+type Topic = SharedSubscription<Value, Subscriber>
 
 export class FanOut {
   readonly #calls: RegionCalls
@@ -79,18 +55,19 @@ export class FanOut {
 
   /** Adds a subscriber to a channel or pattern. The caller must call `leave` even if `join` fails. */
   async join(prefix: Prefix, name: Binary, subscriber: Subscriber): Promise<void> {
-    const topic: Topic = this.#topics[prefix].get(name) ?? {
-      prefix,
-      name,
-      target: prefix === 'p' ? { pattern: channelPatternOf(name) } : channelOf(name),
-      subscribers: new Set(),
-      placeholders: [],
-      lastUpdate: Promise.resolve(),
-      isUpdateDue: false,
-    }
+    const topic: Topic =
+      this.#topics[prefix].get(name) ??
+      new SharedSubscription(
+        this.#calls,
+        prefix === 'p' ? { pattern: channelPatternOf(name) } : channelOf(name),
+        (subscribers, message, channel) => {
+          const head = prefix === 'p' ? ['pmessage', name, nameOf(channel)] : ['message', name]
+          deliver(subscribers, head, message)
+        },
+      )
     this.#topics[prefix].set(name, topic)
     topic.subscribers.add(subscriber)
-    await this.#updateSoon(topic)
+    await topic.update()
   }
 
   /**
@@ -101,7 +78,7 @@ export class FanOut {
     const topic = this.#topics[prefix].get(name)
     if (!topic?.subscribers.delete(subscriber)) return
     if (topic.subscribers.size === 0) this.#topics[prefix].delete(name)
-    await this.#updateSoon(topic).catch(() => {})
+    await topic.update().catch(() => {})
   }
 
   /**
@@ -115,36 +92,10 @@ export class FanOut {
     for (const topics of Object.values(this.#topics))
       for (const { subscribers } of topics.values()) for (const one of subscribers) one.disconnected()
   }
-
-  #updateSoon(topic: Topic): Promise<void> {
-    const update = (): Promise<void> => this.#update(topic)
-    if (!topic.isUpdateDue) topic.lastUpdate = topic.lastUpdate.then(update, update)
-    topic.isUpdateDue = true
-    return topic.lastUpdate
-  }
-
-  async #update(topic: Topic): Promise<void> {
-    topic.isUpdateDue = false
-    const { target, subscribers, shared, placeholders } = topic
-    const weight = subscribers.size
-    const onMissed = (): void => {
-      for (const one of subscribers) one.interrupted()
-    }
-    const handler = (message: Value, channel: string): void => deliver(topic, message, channel)
-    await Promise.all(placeholders.splice(Math.max(0, weight - 1)).map(({ inbox }) => inbox.close()))
-    if (weight === 0) await shared?.inbox.close()
-    else if (shared !== undefined) await shared.registration.setWeight(weight)
-    else topic.shared = await openSubscription(this.#calls, target, handler, { onMissed }, weight)
-    const hasOlderNode = this.#calls.core.router.nodes.some(
-      ({ protocolVersion }) => protocolVersion > 0 && protocolVersion < WEIGHTS_VERSION,
-    )
-    while (hasOlderNode && placeholders.length < weight - 1)
-      placeholders.push(await openSubscription(this.#calls, target, () => {}, undefined, 0))
-  }
 }
 
-function deliver({ prefix, name, subscribers }: Topic, message: Value, channel: string): void {
-  const items = prefix === 'p' ? ['pmessage', name, nameOf(channel)] : ['message', name]
+/** @param items the items of the reply that precede the message */
+function deliver(subscribers: ReadonlySet<Subscriber>, items: Binary[], message: Value): void {
   try {
     items.push(bytesOf(message))
   } catch {

@@ -44,21 +44,3 @@ it('a node resumes a paused watch from its cursor, and retries only after transi
 it('a watch fails without a retry if its first attempt fails', async () => {
   expect(await feed(['TIMEOUT'])).toEqual({ code: 'TIMEOUT', cursors: [undefined] })
 })
-
-it('a subscription reports the memory of all its messages, including those that it drops', async () => {
-  const message = { bytes: new Uint8Array(60_000) }
-  const subscribe = async (_: string, onMessage: (raw: object, channel: string) => void): Promise<void> => {
-    for (let i = 0; i < 100; i++) onMessage(message, 'news')
-  }
-  let reportedBytes = 0
-  const ports: FeedPorts = {
-    ...portsWith({ subscribe }),
-    outbox: new Outbox(() => {}, { bytes: 0 }),
-    noteAllocated: (bytes) => {
-      reportedBytes += bytes
-    },
-  }
-  await FEEDS.subscribe({ region: '', channel: 'news', acceptLz4: false }, ports)
-  expect(ports.outbox.isFull).toBe(true)
-  expect(reportedBytes).toBe(6_000_000)
-})

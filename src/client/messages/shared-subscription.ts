@@ -1,0 +1,74 @@
+/**
+ * Lets several subscribers of one process share a subscription, so that each message reaches the process only once.
+ * The nodes count the subscription as that many receivers, which is its weight.
+ *
+ * Nodes with a protocol version below 10 ignore weights, and count each subscription as one subscriber. While the
+ * cluster has such a node, a placeholder subscription is added for each further subscriber. Placeholders have weight 0,
+ * so old and new nodes arrive at the same count.
+ */
+
+import { WEIGHTS_VERSION } from '../../wire/messages.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { OpenSubscription } from './messaging.ts'
+import { type ChannelPattern, openSubscription } from './messaging-calls.ts'
+
+export interface SharingSubscriber {
+  /** Called when messages for this subscriber may have been lost. */
+  interrupted(): void
+}
+
+export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
+  /** Call `update` after each change of this set. */
+  readonly subscribers: Set<Subscriber> = new Set()
+  readonly #calls: RegionCalls
+  readonly #target: string | ChannelPattern
+  readonly #deliver: (subscribers: ReadonlySet<Subscriber>, message: T, channel: string) => void
+  #shared: OpenSubscription | undefined
+  readonly #placeholders: OpenSubscription[] = []
+  /** Only one update runs at a time, and changes made meanwhile are combined into the next one. */
+  #lastUpdate: Promise<void> = Promise.resolve()
+  /** The timeout of the next update, or 0 if none is due. */
+  #dueTimeoutMs = 0
+
+  constructor(
+    calls: RegionCalls,
+    target: string | ChannelPattern,
+    deliver: (subscribers: ReadonlySet<Subscriber>, message: T, channel: string) => void,
+  ) {
+    this.#calls = calls
+    this.#target = target
+    this.#deliver = deliver
+  }
+
+  /**
+   * Resolves once the nodes know the number of subscribers. Without subscribers, the subscription ends for good.
+   * Combined updates have the longest of their timeouts.
+   */
+  update(timeoutMs: number = this.#calls.core.timeoutMs(undefined)): Promise<void> {
+    if (this.#dueTimeoutMs === 0) this.#lastUpdate = this.#lastUpdate.then(this.#update, this.#update)
+    this.#dueTimeoutMs = Math.max(this.#dueTimeoutMs, timeoutMs)
+    return this.#lastUpdate
+  }
+
+  readonly #update = async (): Promise<void> => {
+    const options = { timeout: this.#dueTimeoutMs }
+    this.#dueTimeoutMs = 0
+    const { subscribers } = this
+    const [calls, target, placeholders] = [this.#calls, this.#target, this.#placeholders]
+    const weight = subscribers.size
+    const onMissed = (): void => {
+      for (const one of subscribers) one.interrupted()
+    }
+    const handler = (message: T, channel: string): void => this.#deliver(subscribers, message, channel)
+    await Promise.all(placeholders.splice(Math.max(0, weight - 1)).map(({ inbox }) => inbox.close()))
+    if (weight === 0) await this.#shared?.inbox.close()
+    else if (this.#shared !== undefined)
+      await this.#shared.registration.setWeight(weight, calls.core.deadline(options))
+    else this.#shared = await openSubscription(calls, target, handler, { ...options, onMissed }, weight)
+    const hasOlderNode = calls.core.router.nodes.some(
+      ({ protocolVersion }) => protocolVersion > 0 && protocolVersion < WEIGHTS_VERSION,
+    )
+    while (hasOlderNode && placeholders.length < weight - 1)
+      placeholders.push(await openSubscription(calls, target, () => {}, undefined, 0))
+  }
+}
