@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'vitest'
 import { Engine, EntryDraft, Freshness, type LargeValue, NO_ENTRY } from '../../../src/engine/engine.ts'
+import { LINKED_PER_SLICE } from '../../../src/engine/index-builder.ts'
+import { HASH_END } from '../../../src/engine/key-index.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -79,8 +81,16 @@ class Run {
   setPrimary(partition: number, primary: boolean): void {
     this.engine.setPrimary(partition, primary)
     while (this.engine.buildIndexes());
-    this.model.setPrimary(partition, primary)
+    this.model.setPrimary(partition, primary, this.batchEnds(partition))
     assert.equal(this.engine.isPrimary(partition), primary)
+  }
+
+  batchEnds(partition: number): number[] {
+    const { index, catalog } = this.engine
+    const ends: number[] = []
+    for (let hash = 0; hash < HASH_END; ends.push(hash))
+      hash = index.collectSlice(catalog.partition(partition).directory, hash, LINKED_PER_SLICE, []).nextHash
+    return ends
   }
 
   /** Picks a random key. Returns the key, its partition and region, and the model's entry for the key. */

@@ -22,6 +22,8 @@ export interface NaiveEntry {
   usedMs?: number
   /** Whether the entry was in an LRU region before a takeover, and has not been used since. */
   isFromBeforeTakeover?: boolean
+  /** Names the batch in which the entry was last inherited. */
+  batch?: string
   expiresAtMs: number
   graceMs: number
   tags: Buffer
@@ -86,9 +88,12 @@ export class NaiveCache {
     entry.scheduled = expiresAtMs !== 0 && this.partitions.get(entry.partition) === true
   }
 
-  setPrimary(partition: number, primary: boolean): void {
+  /** @param batchEnds the hashes at which the engine's batches of a takeover end. Each batch is sorted by itself. */
+  setPrimary(partition: number, primary: boolean, batchEnds: readonly number[]): void {
     if (this.partitions.get(partition) === primary) return
     const entries = this.ofPartition(partition)
+    for (const entry of entries)
+      entry.batch = `${partition}:${batchEnds.find((end) => entry.hash >>> 0 < end)}`
     const usedMs = (entry: NaiveEntry): number =>
       this.readPartitions.has(partition) && this.region(entry.regionId).touchMoves ? timeOf(entry) : 0
     entries.sort(
@@ -109,10 +114,10 @@ export class NaiveCache {
 
   victim(regionId: number): NaiveEntry | undefined {
     const { order, inherited } = this.region(regionId)
-    // The candidates are the first of the node's own entries, and the first inherited entry of each partition.
-    const firsts = new Map<number | 'own', NaiveEntry>()
+    // The candidates are the first of the node's own entries, and the first inherited entry of each batch.
+    const firsts = new Map<string | undefined, NaiveEntry>()
     for (const entry of order.values()) {
-      const list = inherited.has(entry.id) ? entry.partition : 'own'
+      const list = inherited.has(entry.id) ? entry.batch : 'own'
       if (!firsts.has(list)) firsts.set(list, entry)
       if (inherited.size === 0) break
     }
