@@ -127,8 +127,18 @@ function encodeOperation(op: Operation, body: Uint8Array): Uint8Array {
   w.uint8(op.opcode)
   w.uint8(op.flags)
   if (op.flags & Flag.timeout) w.varint(op.timeoutMs)
-  for (const part of PARTS[op.opcode] ?? []) writePart(w, part, op, body)
+  for (const part of partsOf(op)) writePart(w, part, op, body)
   return w.toBytes()
+}
+
+/** The flags of a message operation can change its layout. */
+function partsOf({ opcode, flags }: Operation): readonly Part[] {
+  const parts = PARTS[opcode] ?? []
+  if (opcode === Opcode.publish && flags & Flag.uploadedMessage)
+    return ['target', u8('codec'), { u32: 'uploadId' }]
+  if (opcode === Opcode.subscribe && flags & Flag.weight) return [...parts, { u32: 'weight' }]
+  if (opcode === Opcode.unsubscribe && flags & Flag.moved) return [...parts, varint('count'), 'rest']
+  return parts
 }
 
 function writePart(w: ByteWriter, part: Part, op: Operation, body: Uint8Array): void {
