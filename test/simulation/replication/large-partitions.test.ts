@@ -115,7 +115,8 @@ describe('a clear', () => {
   })
 
   it('returns the entry count before the call times out, even if the removal is still running', async () => {
-    const cache = await start(SLOW)
+    // One of the network's occasional slow frames could take longer than the whole timeout.
+    const cache = await start({ ...SLOW, network: { ...SLOW.network, slowShare: 0 } })
     await fill(cache, COUNT)
     expect(await run(cache.clear({ timeout: 400 }))).toBe(COUNT)
     expect(isClearing(leader())).toBe(true)
