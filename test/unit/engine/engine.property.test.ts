@@ -86,10 +86,14 @@ class Run {
   }
 
   batchEnds(partition: number): number[] {
-    const { index, catalog } = this.engine
     const ends: number[] = []
-    for (let hash = 0; hash < HASH_END; ends.push(hash))
-      hash = index.collectSlice(catalog.partition(partition).directory, hash, LINKED_PER_SLICE, []).nextHash
+    for (let hash = 0; hash < HASH_END; ends.push(hash)) {
+      for (let work = 0; hash < HASH_END && work < LINKED_PER_SLICE; ) {
+        const page: number[] = []
+        hash = this.engine.collectFrom(partition, hash, page)
+        work += Math.max(1, page.length)
+      }
+    }
     return ends
   }
 
