@@ -5,7 +5,9 @@
 
 /** A stream keeps a buffer up to this size for itself. */
 export const OWN_BUFFER_BYTES_MAX: number = 16 * 1024
-const SPARE_BYTES_MAX = 512 * 1024
+/** The size fits any response. As garbage, such buffers would make V8 collect the application's whole heap. */
+const SPARE_BYTES_MAX = 2 * 1024 * 1024
+const TOTAL_BYTES_MAX = 4 * 1024 * 1024
 const SPARES_MAX = 8
 
 export class SpareBuffers {
@@ -18,6 +20,8 @@ export class SpareBuffers {
   }
 
   give(buffer: Uint8Array): void {
-    if (buffer.length <= SPARE_BYTES_MAX && this.#spares.length < SPARES_MAX) this.#spares.push(buffer)
+    const totalBytes = this.#spares.reduce((sum, spare) => sum + spare.length, buffer.length)
+    if (buffer.length <= SPARE_BYTES_MAX && totalBytes <= TOTAL_BYTES_MAX && this.#spares.length < SPARES_MAX)
+      this.#spares.push(buffer)
   }
 }

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
+import { MEDIUM_VALUE_BYTES_MAX } from '../../../src/wire/frames.ts'
 import { MessageCollector } from '../../support/clients/message-collector.ts'
 
 const NOTHING = new Uint8Array(0)
@@ -80,6 +81,24 @@ describe('MessageReader', () => {
         expect(reader.messages).toEqual(messages)
       }),
     )
+  })
+
+  it.each([
+    { bytes: 100_000, streams: 8, buffers: 8 },
+    { bytes: MEDIUM_VALUE_BYTES_MAX + 100, streams: 3, buffers: 3 },
+    { bytes: MEDIUM_VALUE_BYTES_MAX + 200, streams: 5, buffers: 5 + 2 + 2 },
+  ])('reuses up to 4 MiB of buffers for $streams streams of $bytes bytes', ({ bytes, streams, buffers }) => {
+    const readers = Array.from({ length: streams }, () => new MessageCollector(2 ** 24))
+    for (let round = 0; round < 3; round++) {
+      const messages = readers.map((_, i) => messageOf(bytes, round * streams + i))
+      const framed = messages.map((message) => new MessageWriter().frame(message))
+      for (const [i, reader] of readers.entries()) reader.push(framed[i] ?? NOTHING, 0, 1000)
+      for (const [i, reader] of readers.entries()) {
+        reader.push(framed[i] ?? NOTHING, 1000)
+        expect(Buffer.compare(reader.messages[round] ?? NOTHING, messages[i] ?? NOTHING)).toBe(0)
+      }
+    }
+    expect(new Set(readers.flatMap((reader) => [...reader.buffers])).size).toBe(buffers)
   })
 
   it('returns messages whose `slice` makes a copy, unlike `Buffer.slice`', () => {
