@@ -13,6 +13,11 @@ const TIME_LIMIT_MAX_MS = 7 * 86_400_000
 export class JobsAdmin implements Partial<api.AdminApi> {
   readonly #jobs: NodeJobs
   readonly #clock: Clock
+  /** The next runs are kept, because clients poll the list, and evaluating a schedule can take milliseconds. */
+  readonly #nextRuns = new WeakMap<
+    JobRecord,
+    { readonly fromMs: number; readonly nextMs: number | undefined }
+  >()
 
   constructor(jobs: NodeJobs, clock: Clock) {
     this.#jobs = jobs
@@ -23,7 +28,7 @@ export class JobsAdmin implements Partial<api.AdminApi> {
     const { jobs, runs } = this.#jobs.record
     const nowMs = this.#clock.wallMs()
     return {
-      jobs: jobs.map((job) => jobView(job, nowMs)),
+      jobs: jobs.map((job) => jobView(job, this.#nextRunMs(job, nowMs))),
       runs: await Promise.all(runs.map((run) => this.#runView(run))),
     }
   }
@@ -60,6 +65,15 @@ export class JobsAdmin implements Partial<api.AdminApi> {
     return {}
   }
 
+  #nextRunMs(job: JobRecord, nowMs: number): number | undefined {
+    let known = this.#nextRuns.get(job)
+    if (known?.nextMs === undefined || nowMs < known.fromMs || nowMs >= known.nextMs) {
+      known = { fromMs: nowMs, nextMs: nextRunMsOf(job, nowMs) }
+      this.#nextRuns.set(job, known)
+    }
+    return known.nextMs
+  }
+
   async #runView(run: OpenRun): Promise<api.OpenRunMessage> {
     const { job, kind, atMs, isManual, isDryRun, owner, attempt, startedMs, isCancelled } = run
     const progress = await this.#jobs.progressOf(run)
@@ -69,11 +83,10 @@ export class JobsAdmin implements Partial<api.AdminApi> {
   }
 }
 
-function jobView(job: JobRecord, nowMs: number): api.JobMessage {
+function jobView(job: JobRecord, nextMs: number | undefined): api.JobMessage {
   const { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec } = job
   const definition = { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec }
   const counts = { done: job.doneCount, failed: job.failedCount, missed: job.missedCount }
-  const nextMs = nextRunMsOf(job, nowMs)
   return nextMs === undefined ? { definition, ...counts } : { definition, nextMs, ...counts }
 }
 
