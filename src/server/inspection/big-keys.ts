@@ -1,8 +1,8 @@
 /**
  * Finds the biggest values in the partitions of which this node is primary, by walking their entries on demand.
  *
- * The walk visits about ENTRIES_PER_TURN entries in each turn of the event loop. Concurrent callers share one walk. Its
- * result is reused for IDLE_FACTOR times the walk's working time, so polling takes at most 1 % of the node's time.
+ * The walk runs in the slices of the work scheduler. Concurrent callers share one walk. Its result is reused for
+ * IDLE_FACTOR times the walk's working time, so polling takes at most 1 % of the node's time.
  */
 
 import { type Engine, type EntryIndex, HASH_END } from '../../engine/engine.ts'
@@ -77,10 +77,11 @@ export class BigKeys {
     let workedMs = 0
     try {
       for (let isDone = false; !isDone; ) {
-        if (this.#work.isSliceOver()) await this.#work.turn('inspection')
+        await this.#work.turn('inspection')
         if (this.#isClosed) return
         const startMs = this.#clock.monotonicMs()
-        isDone = steps.next().done === true
+        do isDone = steps.next().done === true
+        while (!isDone && !this.#work.isSliceOver())
         workedMs += this.#clock.monotonicMs() - startMs
       }
       this.#lastResult = result
