@@ -16,7 +16,7 @@ import type { Log } from '../kernel/log.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { StreamSlice } from '../kernel/timing/stream-slice.ts'
-import { QUIET_MS, type WorkScheduler } from '../kernel/timing/work-scheduler.ts'
+import { QUIET_MS, STEP_ENTRIES, type WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { FrameType } from '../wire/frames.ts'
 import type { Hello } from '../wire/handshake.ts'
 import { specOf } from '../wire/operation-specs.ts'
@@ -463,7 +463,8 @@ export class RequestRunner implements SessionHandlers {
       this.near.feed?.deferNotices()
       this.#execute(op, requests.body ?? NO_BODY, requestId)
       this.near.feed?.releaseNotices()
-      if (specOf(op.opcode).isSlow) this.#slice.check(OPERATION_MS_MIN)
+      if (specOf(op.opcode).isSlow || this.#ports.work.uncheckedRemovals >= STEP_ENTRIES)
+        this.#slice.check(OPERATION_MS_MIN)
       if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= CONGESTED_CREDIT_BYTES)
         continue
       if (this.#responses.isFull || this.#isBlocked() || this.#isNodeCongested) {

@@ -3,7 +3,7 @@
  * slice without a break, the rest of its frames becomes a task of the work scheduler.
  */
 
-import { type Task, URGENT, type WorkScheduler } from './work-scheduler.ts'
+import { STEP_MS_MIN, type Task, URGENT, type WorkScheduler } from './work-scheduler.ts'
 import type { WorkKind } from './work-times.ts'
 
 /** Frames that follow each other more closely come from one read of the socket, and so share a slice. */
@@ -61,7 +61,10 @@ export class StreamSlice {
     const nowMs = work.clock.monotonicMs()
     if (!this.#isScheduled) work.times.record(this.#kind, this.#checkedMs, nowMs)
     if (this.#isPeer) work.recordPeerWork(nowMs - this.#checkedMs)
-    this.#usedMs += Math.max(leastMs, nowMs - this.#checkedMs)
+    const removalsMs = work.uncheckedRemovals * STEP_MS_MIN
+    work.uncheckedRemovals = 0
+    if (this.#isScheduled) work.charge(removalsMs)
+    this.#usedMs += Math.max(leastMs + removalsMs, nowMs - this.#checkedMs)
     this.#checkedMs = nowMs
     const sliceMs = this.#isPeer ? work.peerSliceMs(nowMs) : work.sliceMs(nowMs)
     if (this.#isScheduled ? !work.isSliceOver() : this.#usedMs < sliceMs) return

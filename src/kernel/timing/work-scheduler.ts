@@ -66,6 +66,8 @@ export class WorkScheduler {
   readonly times: WorkTimes = new WorkTimes()
   readonly clock: Clock
   readonly scheduler: Scheduler
+  /** The entries that writes have removed to make room, since a stream last checked its slice. */
+  uncheckedRemovals = 0
   readonly #groups: Group[] = []
   #pass = 0
   #lastCallMs = Number.NEGATIVE_INFINITY

@@ -119,8 +119,9 @@ export class ExpiryAndEviction {
   /** Removes entries if a budget or memory quota is exceeded. Call it after each write that adds to the region. */
   makeRoom(replica: Replica, regionId: number): void {
     this.#parts.memoryQuotas.count(replica)
-    this.#enforceBudget(regionId, EVICTIONS_PER_WRITE)
-    this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE)
+    const removals =
+      this.#enforceBudget(regionId, EVICTIONS_PER_WRITE) + this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE)
+    this.#parts.work.uncheckedRemovals += removals
   }
 
   #enforceBudget(regionId: number, limit: number): number {

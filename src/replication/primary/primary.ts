@@ -164,7 +164,8 @@ export class Primary {
     const isSettle = op.opcode === Opcode.settle || op.opcode === Opcode.settleRow
     requireWritable(this.#parts, replica, isSettle ? NO_IN_SYNC_MINIMUM : region, durability)
     if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
-      this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
+      const removals = this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
+      this.#parts.work.uncheckedRemovals += removals
       if (this.#parts.memory.level === 'full') {
         this.#parts.memory.refusalCount++
         throw new CacheError(
