@@ -19,17 +19,23 @@ interface Download {
   offset: number
 }
 
+export interface DownloadEvents {
+  /** Called before the first chunk of a value. The result that announces the value must be sent by then. */
+  beginning(): void
+  /** Called when the stream has taken the last chunk of a value, or the download is cancelled. */
+  ended(requestId: number): void
+}
+
 export class Downloads {
   readonly #stream: FrameStream
-  readonly #onEnded: ((requestId: number) => void) | undefined
+  readonly #events: DownloadEvents | undefined
   readonly #writer = new ByteWriter(HEADER_BYTES)
   readonly #active: Download[] = []
   /** Whether the stream's buffer is full. Nothing more is written until it drains. */
   #isFull = false
 
-  /** @param onEnded called when the stream has taken the last chunk of a value, or the download is cancelled */
-  constructor(stream: FrameStream, onEnded?: (requestId: number) => void) {
-    this.#onEnded = onEnded
+  constructor(stream: FrameStream, events?: DownloadEvents) {
+    this.#events = events
     this.#stream = stream
   }
 
@@ -52,7 +58,7 @@ export class Downloads {
     const at = this.#active.findIndex((download) => download.requestId === requestId)
     if (at < 0) return
     for (const download of this.#active.splice(at, 1)) download.value.release()
-    this.#onEnded?.(requestId)
+    this.#events?.ended(requestId)
   }
 
   drained(): void {
@@ -65,6 +71,7 @@ export class Downloads {
     while (!this.#isFull) {
       const download = this.#active.shift()
       if (download === undefined) return
+      if (download.offset === 0) this.#events?.beginning()
       const { value } = download
       const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, value.totalBytes - download.offset)
       const views = value.views(download.offset, bytes)
@@ -75,7 +82,7 @@ export class Downloads {
         this.#active.push(download)
       }
       this.#isFull = !this.#stream.sendParts(head, views, () => value.release())
-      if (download.offset === value.totalBytes) this.#onEnded?.(download.requestId)
+      if (download.offset === value.totalBytes) this.#events?.ended(download.requestId)
     }
   }
 

@@ -68,7 +68,11 @@ export class SessionResults implements OutcomeSink, LargeResults {
     this.#responses = parts.responses
     this.#out = parts.responses.results
     this.#callTimer = parts.calls
-    this.downloads = new Downloads(parts.stream, (requestId) => parts.calls.onAnswered(requestId))
+    this.downloads = new Downloads(parts.stream, {
+      // The result can still be in the open frame, for example if a slice has ended within its request.
+      beginning: () => parts.responses.flush(0),
+      ended: (requestId) => parts.calls.onAnswered(requestId),
+    })
   }
 
   completed(outcome: Outcome): void {
@@ -81,10 +85,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
     this.#writeOutcome(outcome)
     this.#parts.traced.appendTimes(outcome.requestId)
     this.#flushAndResume()
-    if (outcome.status !== Status.chunked) return
-    // The result must precede the chunks.
-    this.#responses.flush(0)
-    this.downloads.pump()
+    if (outcome.status === Status.chunked) this.downloads.pump()
   }
 
   failed(outcome: Outcome, error: CacheError): void {

@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
 import { CopyPool } from '../../../src/client/connection/copy-pool.ts'
+import type { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { openBench } from '../../support/clients/client-on-loopback.ts'
@@ -16,6 +17,21 @@ describe('large values', () => {
     const [a, b, c, d] = (await run(cache.mget(['small', 'large', 'missing', 'medium']))) as unknown[]
     expect([a, c]).toEqual([1, undefined])
     expect((b as Buffer).equals(large) && (d as Buffer).equals(medium)).toBe(true)
+  })
+
+  it.for([1, 2, 3, 5])('arrive if a slice ends at one of %i checks, also within a request', async (every) => {
+    const { cache, run, cluster } = await openOwnCluster({ compression: false }, { nodes: 1 })
+    const keys = Array.from({ length: 60 }, (_, i) => `key-${i}`)
+    const values = keys.map((_, i) => Buffer.alloc(300_000, i))
+    for (const [i, key] of keys.entries()) await run(cache.set(key, values[i]))
+    const work = cluster.nodes[0]?.core?.dataPlane?.replicator.work as WorkScheduler
+    let checks = 0
+    vi.spyOn(work, 'sliceMs').mockImplementation(() => (++checks % every === 0 ? 0 : 1000))
+    // Each round leaves the stream at another distance from its next check.
+    for (let count = 60; count > 44; count--) {
+      const found = (await run(cache.mget(keys.slice(0, count)))) as Buffer[]
+      expect(found.filter((value, i) => values[i]?.equals(value))).toHaveLength(count)
+    }
   })
 
   it('stay in pooled buffers for retries until the write completes', async () => {
