@@ -9,19 +9,28 @@ export const OWN_BUFFER_BYTES_MAX: number = 16 * 1024
 const SPARE_BYTES_MAX = 2 * 1024 * 1024
 const TOTAL_BYTES_MAX = 4 * 1024 * 1024
 const SPARES_MAX = 8
+/** A small message must not get the largest buffers, because its receiver may keep the whole buffer. */
+const OVERSIZE_MAX = 32
 
 export class SpareBuffers {
   readonly #spares: Uint8Array[] = []
 
   /** Returns a pooled buffer of at least this size, which still holds old data, or undefined if none is available. */
   take(bytes: number): Uint8Array | undefined {
-    const spare = bytes > OWN_BUFFER_BYTES_MAX ? this.#spares.pop() : undefined
-    return spare !== undefined && spare.length >= bytes ? spare : undefined
+    if (bytes <= OWN_BUFFER_BYTES_MAX) return undefined
+    const at = this.#spares.findLastIndex(({ length }) => length >= bytes && length <= bytes * OVERSIZE_MAX)
+    return at < 0 ? undefined : this.#spares.splice(at, 1)[0]
   }
 
+  /** Adds a buffer to the pool. If the pool is full, the buffers that have been unused longest leave it. */
   give(buffer: Uint8Array): void {
-    const totalBytes = this.#spares.reduce((sum, spare) => sum + spare.length, buffer.length)
-    if (buffer.length <= SPARE_BYTES_MAX && totalBytes <= TOTAL_BYTES_MAX && this.#spares.length < SPARES_MAX)
-      this.#spares.push(buffer)
+    if (buffer.length > SPARE_BYTES_MAX) return
+    const spares = this.#spares
+    spares.push(buffer)
+    while (
+      spares.length > SPARES_MAX ||
+      spares.reduce((sum, { length }) => sum + length, 0) > TOTAL_BYTES_MAX
+    )
+      spares.shift()
   }
 }

@@ -101,6 +101,16 @@ describe('MessageReader', () => {
     expect(new Set(readers.flatMap((reader) => [...reader.buffers])).size).toBe(buffers)
   })
 
+  it('assembles a small message in a small buffer, because its receiver may keep that buffer', () => {
+    const reader = new MessageCollector(2 ** 24)
+    for (const bytes of [MEDIUM_VALUE_BYTES_MAX, 20_000]) {
+      reader.buffers.clear()
+      const framed = new MessageWriter().frame(messageOf(bytes, 1))
+      reader.push(framed, reader.push(framed, 0, 1000))
+    }
+    expect([...reader.buffers].map(({ byteLength }) => byteLength <= 512 * 1024)).toEqual([true])
+  })
+
   it('returns messages whose `slice` makes a copy, unlike `Buffer.slice`', () => {
     const socketRead = Buffer.from(new MessageWriter().frame(messageOf(3, 7)))
     const kept = read(socketRead)
