@@ -23,6 +23,8 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
   readonly #calls: RegionCalls
   readonly #target: string | ChannelPattern
   readonly #deliver: (subscribers: ReadonlySet<Subscriber>, message: T, channel: string) => void
+  /** Ends the subscription even while an update waits for a silent node. */
+  readonly #ending = new AbortController()
   #shared: OpenSubscription | undefined
   readonly #placeholders: OpenSubscription[] = []
   /** Only one update runs at a time, and changes made meanwhile are combined into the next one. */
@@ -45,13 +47,14 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
    * Combined updates have the longest of their timeouts.
    */
   update(timeoutMs: number = this.#calls.core.timeoutMs(undefined)): Promise<void> {
+    if (this.subscribers.size === 0) this.#ending.abort()
     if (this.#dueTimeoutMs === 0) this.#lastUpdate = this.#lastUpdate.then(this.#update, this.#update)
     this.#dueTimeoutMs = Math.max(this.#dueTimeoutMs, timeoutMs)
     return this.#lastUpdate
   }
 
   readonly #update = async (): Promise<void> => {
-    const options = { timeout: this.#dueTimeoutMs }
+    const options = { timeout: this.#dueTimeoutMs, signal: this.#ending.signal }
     this.#dueTimeoutMs = 0
     const { subscribers } = this
     const [calls, target, placeholders] = [this.#calls, this.#target, this.#placeholders]

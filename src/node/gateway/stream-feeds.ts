@@ -12,9 +12,10 @@ import type { RawValue } from '../../client/codecs/raw-value.ts'
 import { SharedSubscription, type SharingSubscriber } from '../../client/messages/shared-subscription.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
 import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watching/watch.ts'
-import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Retry, retrying } from '../../kernel/timing/retrying.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 import type { ValueMessage } from '../../wire/services/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
 import type { Outbox } from './outbox.ts'
@@ -93,7 +94,7 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
 
 /** Starts the stream once the subscriber is registered, and removes the subscriber when the stream ends. */
 async function share(name: string | KeyPattern, subscriber: Subscriber, ports: FeedPorts): Promise<void> {
-  const { client, outbox, options, ended, noteAllocated } = ports
+  const { client, outbox, options, ended, scheduler, noteAllocated } = ports
   const { core, handle } = client
   const all = core.features.get(sharedSubscriptions)
   const key = JSON.stringify([handle.name, name])
@@ -107,7 +108,11 @@ async function share(name: string | KeyPattern, subscriber: Subscriber, ports: F
   all.set(key, shared)
   shared.subscribers.add(subscriber)
   try {
-    await Promise.race([shared.update(core.timeoutMs(options)), ended])
+    // The update may wait behind that of a more patient stream, for which this stream allows one more timeout.
+    const timeoutMs = core.timeoutMs(options)
+    await within(scheduler, 2 * timeoutMs, Promise.race([shared.update(timeoutMs), ended]), () =>
+      Promise.reject(new CacheError('TIMEOUT', 'a node did not confirm the subscription in time: try again')),
+    )
     if (options.signal?.aborted !== true) outbox.start({ started: {} })
     await ended
   } finally {

@@ -46,7 +46,13 @@ async function start() {
     await cluster.time.advance(100)
     return receivers
   }
-  return { cluster, allocated, open, publish }
+  function silenceNode(): void {
+    const silent = cluster.nodes[1]?.nodeId as string
+    cluster.network.cut('app', silent)
+    cluster.network.cut(silent, 'app')
+    cluster.network.hold(({ lane }) => lane === 'relay')
+  }
+  return { cluster, cache, allocated, open, publish, silenceNode }
 }
 
 it('streams with the same channel or pattern share one copy of a message, and each counts as a receiver', async () => {
@@ -87,11 +93,8 @@ it('all streams of a subscription report its gap', async () => {
 })
 
 it('a stream waits for a silent node as long as its caller allows', async () => {
-  const { cluster, open, publish } = await start()
-  const silent = cluster.nodes[1]?.nodeId as string
-  cluster.network.cut('app', silent)
-  cluster.network.cut(silent, 'app')
-  cluster.network.hold(({ lane }) => lane === 'relay')
+  const { cluster, open, publish, silenceNode } = await start()
+  silenceNode()
   const [hasty, patient] = [open({ pattern: 'h*' }), open({ pattern: 'n*' }, 30_000)]
   expect(await cluster.run(hasty.result)).toMatch(/TIMEOUT|UNAVAILABLE/)
   await cluster.time.advance(1500)
@@ -100,3 +103,32 @@ it('a stream waits for a silent node as long as its caller allows', async () => 
   expect(await publish('news')).toBe(1)
   expect(patient.replies).toEqual(['started', 'message'])
 })
+
+it('a stream does not wait for a silent node as long as a more patient stream of its subscription', async () => {
+  const { cluster, open, silenceNode } = await start()
+  silenceNode()
+  open({ pattern: 'n*' }, 30_000)
+  await cluster.time.advance(100)
+  const results: unknown[] = []
+  void open({ pattern: 'n*' }).result.then((code) => results.push(code))
+  await cluster.time.advance(2100)
+  expect(results).toEqual(['TIMEOUT'])
+})
+
+it.for([false, true])(
+  'a cancelled stream leaves at once while a node is silent (shared: %s)',
+  async (isShared) => {
+    const { cluster, cache, open, publish, silenceNode } = await start()
+    const streams = isShared ? [open({ pattern: 'n*' })] : []
+    await publish('news')
+    silenceNode()
+    streams.push(open({ pattern: 'n*' }, 30_000))
+    await cluster.time.advance(100)
+    for (const { cancel } of streams) cancel()
+    await cluster.time.advance(100)
+    const published = Array.from({ length: 12 }, (_, i) =>
+      cache.publish(`n${i}`, MESSAGE).catch(() => 'unreachable'),
+    )
+    expect(new Set(await cluster.run(Promise.all(published)))).toEqual(new Set([0, 'unreachable']))
+  },
+)
