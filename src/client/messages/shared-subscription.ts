@@ -23,9 +23,9 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
   readonly #calls: RegionCalls
   readonly #target: string | ChannelPattern
   readonly #deliver: (subscribers: ReadonlySet<Subscriber>, message: T, channel: string) => void
-  /** Ends the subscription even while an update waits for a silent node. */
-  readonly #ending = new AbortController()
+  readonly #opening = new AbortController()
   #shared: OpenSubscription | undefined
+  #closing: Promise<void> | undefined
   readonly #placeholders: OpenSubscription[] = []
   /** Only one update runs at a time, and changes made meanwhile are combined into the next one. */
   #lastUpdate: Promise<void> = Promise.resolve()
@@ -47,14 +47,18 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
    * Combined updates have the longest of their timeouts.
    */
   update(timeoutMs: number = this.#calls.core.timeoutMs(undefined)): Promise<void> {
-    if (this.subscribers.size === 0) this.#ending.abort()
+    // The subscription ends at once, because the running update may be waiting for a silent node.
+    if (this.subscribers.size === 0) {
+      this.#closing ??= this.#shared?.inbox.close()
+      this.#opening.abort()
+    }
     if (this.#dueTimeoutMs === 0) this.#lastUpdate = this.#lastUpdate.then(this.#update, this.#update)
     this.#dueTimeoutMs = Math.max(this.#dueTimeoutMs, timeoutMs)
     return this.#lastUpdate
   }
 
   readonly #update = async (): Promise<void> => {
-    const options = { timeout: this.#dueTimeoutMs, signal: this.#ending.signal }
+    const options = { timeout: this.#dueTimeoutMs, signal: this.#opening.signal }
     this.#dueTimeoutMs = 0
     const { subscribers } = this
     const [calls, target, placeholders] = [this.#calls, this.#target, this.#placeholders]
@@ -64,7 +68,7 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
     }
     const handler = (message: T, channel: string): void => this.#deliver(subscribers, message, channel)
     await Promise.all(placeholders.splice(Math.max(0, weight - 1)).map(({ inbox }) => inbox.close()))
-    if (weight === 0) await this.#shared?.inbox.close()
+    if (weight === 0) await this.#closing
     else if (this.#shared !== undefined)
       await this.#shared.registration.setWeight(weight, calls.core.deadline(options))
     else this.#shared = await openSubscription(calls, target, handler, { ...options, onMissed }, weight)

@@ -1,6 +1,8 @@
 /** Tests how the gRPC streams of Subscribe share the subscriptions of a node's internal client. */
 
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { RegionCalls } from '../../../src/client/calls/region-calls.ts'
+import { SharedSubscription } from '../../../src/client/messages/shared-subscription.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
@@ -132,3 +134,18 @@ it.for([false, true])(
     expect(new Set(await cluster.run(Promise.all(published)))).toEqual(new Set([0, 'unreachable']))
   },
 )
+
+it('the update after the last subscriber resolves only once the nodes know of it', async () => {
+  const { cluster, cache, silenceNode } = await start()
+  const { core, handle } = cache as unknown as FeedPorts['client']
+  const shared = new SharedSubscription(new RegionCalls(core, handle), { pattern: 'n*' }, () => {})
+  shared.subscribers.add({ interrupted() {} })
+  await cluster.run(shared.update())
+  silenceNode()
+  shared.subscribers.clear()
+  const resolved = vi.fn()
+  const update = shared.update().then(resolved)
+  await cluster.time.advance(100)
+  expect(resolved).not.toHaveBeenCalled()
+  await cluster.run(update)
+})
