@@ -13,13 +13,16 @@ const SPARES_MAX = 8
 const OVERSIZE_MAX = 32
 
 export class SpareBuffers {
-  readonly #spares: Uint8Array[] = []
+  #spares: Uint8Array[] = []
 
   /** Returns a pooled buffer of at least this size, which still holds old data, or undefined if none is available. */
   take(bytes: number): Uint8Array | undefined {
     if (bytes <= OWN_BUFFER_BYTES_MAX) return undefined
     const at = this.#spares.findLastIndex(({ length }) => length >= bytes && length <= bytes * OVERSIZE_MAX)
-    return at < 0 ? undefined : this.#spares.splice(at, 1)[0]
+    if (at >= 0) return this.#spares.splice(at, 1)[0]
+    // The buffer that the caller allocates will replace the smaller ones.
+    this.#spares = this.#spares.filter(({ length }) => length > bytes)
+    return undefined
   }
 
   /** Adds a buffer to the pool. If the pool is full, the buffers that have been unused longest leave it. */
