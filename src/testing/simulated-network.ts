@@ -237,7 +237,8 @@ export class SimulatedNetwork {
   latencyMs(route?: string): number {
     const { latencyMinMs, latencyMaxMs, slowShare } = this.#options
     let latency = latencyMinMs + uniform(this.#random) * (latencyMaxMs - latencyMinMs)
-    if (uniform(this.#random) < slowShare && this.hasSlowFrames) latency *= integerBetween(this.#random, 10, 50)
+    if (uniform(this.#random) < slowShare && this.hasSlowFrames)
+      latency *= integerBetween(this.#random, 10, 50)
     if (route !== undefined && this.#delays.size > 0) latency += this.#delays.get(route) ?? 0
     return latency
   }
