@@ -76,8 +76,6 @@ export class SimulatedNetwork {
   openingMs = 0
   /** Called with the sender, receiver and body of every delivered frame, for tracing. */
   onDelivery: ((from: string, to: string, body: Uint8Array) => void) | undefined
-  /** While this is false, `slowShare` has no effect. */
-  hasSlowFrames = true
   /**
    * Redirects new connections, as a stale DNS cache or a load balancer does. Returns the address that the host `from`
    * reaches when it dials `address`, or undefined if the attempt gets no answer. `ip` is set if a node dials the
@@ -237,8 +235,7 @@ export class SimulatedNetwork {
   latencyMs(route?: string): number {
     const { latencyMinMs, latencyMaxMs, slowShare } = this.#options
     let latency = latencyMinMs + uniform(this.#random) * (latencyMaxMs - latencyMinMs)
-    if (uniform(this.#random) < slowShare && this.hasSlowFrames)
-      latency *= integerBetween(this.#random, 10, 50)
+    if (uniform(this.#random) < slowShare) latency *= integerBetween(this.#random, 10, 50)
     if (route !== undefined && this.#delays.size > 0) latency += this.#delays.get(route) ?? 0
     return latency
   }

@@ -650,11 +650,8 @@ class Run {
     if (problems.length === 0)
       for (const problem of await this.#cluster.run(this.#data.check(), FILL_MS_MAX))
         this.#log.violation(problem)
-    // One slow frame can take a call's whole timeout, and a new tunnel needs a dozen frames in a row.
-    this.#cluster.network.hasSlowFrames = false
     const reader = await this.#application(this.#scenario.clients)
     const answered = await this.#cluster.run(reader.readAll(), 120_000)
-    this.#cluster.network.hasSlowFrames = true
     if (!answered && problems.length === 0) this.#log.violation('a key can not be read after all has healed')
     if (
       problems.length === 0 &&
