@@ -36,8 +36,6 @@ const WATCH_MS = 200
 const ANSWER_MS = 600
 /** A question is forgotten after this time. */
 const QUESTION_MS = 2000
-/** Finding out that a node needs a tunnel, and opening it, takes about as long as this many handshakes. */
-const FIRST_TUNNEL_HANDSHAKES = 8
 
 export class Relays {
   readonly #options: RelaysOptions
@@ -63,8 +61,8 @@ export class Relays {
   }
 
   /**
-   * Whether `connect` should wait, because the client seems to need tunnels, and is so far away that opening them would
-   * use up much of the timeout of its first calls. It does not wait for a node that a relay has found silent.
+   * Whether `connect` should wait, because the client seems to need tunnels, and opening them would use up much of the
+   * timeout of its first calls. It does not wait for a node that a relay has found silent.
    */
   awaitsSlowTunnels(timeoutMs: number): boolean {
     const { all, seedAddresses } = this.#options.links
@@ -72,9 +70,7 @@ export class Relays {
     const entrances = this.#entrances()
     return (
       entrances.length > 0 &&
-      entrances.every(
-        ({ operations }) => FIRST_TUNNEL_HANDSHAKES * operations.route.handshakeMs > timeoutMs / 2,
-      ) &&
+      entrances.every(({ operations }) => operations.route.firstTunnelMs > timeoutMs / 2) &&
       advertised.some((link) => this.#targetOf(link) !== undefined && link.operations.route.mayOpenSoon)
     )
   }

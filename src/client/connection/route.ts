@@ -65,6 +65,8 @@ const PING_AFTER_MS = 300
 const PATIENCE_MS = { stream: 400, attempt: 150 } as const
 /** The silence must also last this many times as long as the node took to answer the relay's question. */
 const PATIENCE_ROUND_TRIPS = 8
+/** Finding out that a node needs a tunnel, and opening it, takes about this many handshakes besides the fixed waits. */
+const FIRST_TUNNEL_HANDSHAKES = 8
 /** A node that gives one of these answers has been reached, so a relay would not help. */
 const ANSWERS_OF_NODE: readonly ErrorCode[] = ['OVERLOADED', 'NOT_READY', 'CLOSED']
 const UNREACHED = 'answers other nodes, but not this client'
@@ -128,6 +130,11 @@ export class Route {
   get mayOpenSoon(): boolean {
     const trouble = this.#trouble
     return trouble !== undefined && !isDoubtful(trouble) && trouble.search.isHopeful
+  }
+
+  /** An estimate of how long a new client needs to reach a silent address through this connection's node. */
+  get firstTunnelMs(): number {
+    return PATIENCE_MS.attempt + QUESTION_PAUSE.firstMs + FIRST_TUNNEL_HANDSHAKES * this.handshakeMs
   }
 
   /** Whether the open stream has a ping without an answer. */

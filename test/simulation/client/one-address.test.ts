@@ -164,6 +164,19 @@ describe('at a forwarded port', () => {
     },
   )
 
+  it.for([0, 2, 5, 10, 20])(
+    'the first calls succeed at a round trip of %i ms, even with a short timeout',
+    async (ms) => {
+      const { cluster } = await start()
+      cluster.network.setRoundTrip('laptop', ms)
+      for (const timeout of [100, 200, 300, 400, 600, 800]) {
+        const cache = await cluster.connect({ nodes: [ENTRANCE], timeout }, 'laptop')
+        const counts = await cluster.run(Promise.all(KEYS.map((key) => cache.increment(`${key}:${timeout}`))))
+        expect(counts).toEqual(KEYS.map(() => 1))
+      }
+    },
+  )
+
   it.for([60, 120, 160, 300])(
     'a client at a round trip of %i ms sends no requests once it is idle',
     async (ms) => {
