@@ -1,14 +1,27 @@
 /**
- * Keeps V8's compiler from slowing the calls down while the cluster changes or a node stops.
+ * Keeps V8's compiler from slowing the calls down while the cluster changes, rare work runs or a node stops.
  * A joining node keeps optimizing early, because V8 would otherwise delay the code of its first calls long after the join.
  */
 
 import { delayOptimization, pauseOptimization } from '../../adapters/process/v8-tuning.ts'
 import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
+import type { WorkKind } from '../../kernel/timing/work-times.ts'
+import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
-export function compilerModule(): NodeModule {
+/** These kinds run hundreds of functions that nothing else needs, and only a few of those are worth optimizing. */
+const RARE_WORK: readonly WorkKind[] = ['backup', 'snapshot']
+/** The delay of optimization lasts for a few seconds, and is renewed at this interval. */
+const RENEWAL_MS = 1000
+
+export function compilerModule({ ports: { work } }: NodeContext): NodeModule {
   let hasJoined = false
+  let delayedMs = Number.NEGATIVE_INFINITY
+  work.onSlice = (kind, nowMs) => {
+    if (!RARE_WORK.includes(kind) || nowMs - delayedMs < RENEWAL_MS || !hasJoined || !work.isShared) return
+    delayedMs = nowMs
+    delayOptimization('standard')
+  }
   return {
     onTopology(topology, self) {
       delayOptimization(hasJoined ? 'standard' : 'starting')

@@ -64,7 +64,8 @@ export class LogShipping {
     nowMs: number,
     staged: StagedValue | undefined,
   ): void {
-    const { log } = this.#parts
+    const { log, work } = this.#parts
+    work.followers = replica.members.length
     if (log.append(replica, outcome, nowMs, staged)) {
       if (staged !== undefined && log.isMedium(staged.value)) this.#mediumBytes += staged.value.totalBytes
       this.flushLater()

@@ -2,6 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
+import { CAN_WAIT } from '../../../src/kernel/timing/work-scheduler.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
@@ -49,6 +50,20 @@ it.for(Object.entries(WORK))("another client's reads get in between the steps of
   await done
   // Each node has the work for a third of the entries as a primary.
   expect(longestMs).toBeLessThan((KEYS.length / 3) * ENTRY_MS * 0.6)
+})
+
+it("expiry keeps to its share of a node's time, including what the node repeats as a follower", async () => {
+  const cluster = await start({}, 0.2)
+  const { engine } = cluster.plane(cluster.node(0))
+  await cluster.run(Promise.all(KEYS.map((key) => cluster.cache.expire(key, 5000))))
+  let firstRemovalMs: number | undefined
+  for (let i = 0; engine.stats.entries > 0; i++) {
+    await cluster.run(cluster.cache.mget(keysOf(12, `absent:${i}`)))
+    await cluster.time.advance(10)
+    if (engine.stats.entries < KEYS.length) firstRemovalMs ??= cluster.time.monotonicMs()
+  }
+  const tookMs = cluster.time.monotonicMs() - (firstRemovalMs ?? Number.NaN)
+  expect((KEYS.length * 0.1) / tookMs).toBeLessThan(CAN_WAIT * 1.2)
 })
 
 describe('a node that writers saturate', () => {

@@ -16,14 +16,16 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[0246]\./.test(process.version)), ''])
 })
 
-it("a topology change makes a node temporarily restore V8's default optimization thresholds", () => {
+it("a topology change, or a backup beside calls, makes a node temporarily restore V8's default optimization thresholds", () => {
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'
     import { optimizeSooner } from '${FOLDER}/process/v8-tuning.ts'
     import { compilerModule } from '${FOLDER}/../node/process/compiler-module.ts'
     import { makeTopology, withPartition } from '${new URL('../../support/clusters/topologies.ts', import.meta.url)}'
-    const { onTopology, drain } = compilerModule()
+    const work = { isShared: false }
+    const { onTopology, drain } = compilerModule({ ports: { work } })
+    const slice = (kind, isShared) => () => Object.assign(work, { isShared }).onSlice(kind, 0)
     const topology = makeTopology({ nodes: 3 })
     const unlisted = () => onTopology(topology, -1)
     const moving = () => onTopology(withPartition(topology, 0, { inSync: [0, 1] }), 2)
@@ -40,12 +42,15 @@ it("a topology change makes a node temporarily restore V8's default optimization
       isLoweredAfter(optimizeSooner, unlisted, moving, moving, balanced),
       isLoweredAfter(moving, wait, balanced, wait),
       isLoweredAfter(wait),
+      isLoweredAfter(slice('expiry', true), slice('backup', false)),
+      isLoweredAfter(slice('backup', true)),
+      isLoweredAfter(wait, wait),
       isLoweredAfter(drain),
     ]))`
   const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
   const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
   const isTuned = /^v2[0246]\./.test(process.version)
-  expect(lowered).toEqual([false, isTuned, false, isTuned, false])
+  expect(lowered).toEqual([false, isTuned, false, isTuned, isTuned, false, isTuned, false])
 })
 
 it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly after the last such event", () => {
@@ -61,7 +66,7 @@ it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly af
     optimizeSooner()
     setFlagsFromString('--trace-opt')
     for (let stops = 0; stops < 2; stops++) {
-      compilerModule().onNodeStopping()
+      compilerModule({ ports: { work: {} } }).onNodeStopping()
       mock.timers.tick(500)
     }
     numbers.map(onlyDuring).map(alsoAfter)
