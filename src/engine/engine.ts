@@ -481,6 +481,11 @@ export class Engine extends EntryReader {
     return this.index.collectFrom(this.catalog.partition(partition).directory, hash, into)
   }
 
+  /** Returns the partition's entries whose keys have exactly this hash. */
+  withHash(partition: number, hash: number): EntryIndex[] {
+    return this.index.withHash(this.catalog.partition(partition).directory, hash)
+  }
+
   /** Notifies `watcher` of each change to the partition from now on. */
   watch(partition: number, watcher: PartitionWatcher): void {
     const p = this.catalog.partition(partition)

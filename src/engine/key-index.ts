@@ -41,6 +41,7 @@ const CHUNK_PAGES = 1 << CHUNK_SHIFT
 const CHUNK_MASK = CHUNK_PAGES - 1
 const CHUNK_BYTES = CHUNK_PAGES * (SLOTS * 4 + 2)
 
+const CACHE_LINE_WORDS = 16
 const ENTRY_MASK = 2 ** ENTRY_BITS - 1
 /** The maximum number of hash bits that a directory uses. If keys share more bits, splitting pages does not help. */
 const DEPTH_MAX = 22
@@ -69,6 +70,8 @@ export class KeyIndex {
    */
   readonly #heads: (Uint16Array | undefined)[] = []
   readonly #split: Uint32Array = new Uint32Array(SLOTS)
+  /** Receives what `#prefetch` has read, so that the compiler cannot remove those reads. */
+  readonly #prefetched: Int32Array = new Int32Array(1)
   #directoryBytes = 0
 
   constructor(memory: MemoryAccount, table: EntryTable, log: MemoryLog) {
@@ -248,9 +251,17 @@ export class KeyIndex {
       if (this.#table.hash(e) >>> 0 >= hash) into[kept++] = e
     }
     into.length = kept
+    this.#prefetch(into, first)
     let next = at
     while (next < directory.pages.length && directory.pages[next] === page) next++
     return next * 2 ** (32 - depth)
+  }
+
+  /** Returns the entries whose keys have exactly this hash. */
+  withHash(directory: Directory, hash: number): EntryIndex[] {
+    const entries: EntryIndex[] = []
+    this.#collectPage(pageOf(directory, hash), -1, entries)
+    return entries.filter((e) => this.#table.hash(e) === hash >>> 0)
   }
 
   /**
@@ -270,6 +281,21 @@ export class KeyIndex {
       work += Math.max(1, into.length - before)
     }
     return { nextHash, work }
+  }
+
+  /**
+   * Loads the headers and the beginnings of the keys into the CPU's cache. Entries in the order of their hashes lie
+   * all over the memory. In this short loop their cache misses overlap, whereas the caller would wait for each in turn.
+   */
+  #prefetch(entries: readonly EntryIndex[], first: number): void {
+    let bits = 0
+    for (let i = first; i < entries.length; i++) {
+      const location = this.#table.location(entries[i] as EntryIndex)
+      const words = this.#log.wordsAt(location)
+      const at = this.#log.wordOf(location)
+      bits |= (words[at] as number) | (words[Math.min(at + CACHE_LINE_WORDS, words.length - 1)] as number)
+    }
+    this.#prefetched[0] = bits
   }
 
   #collectPage(page: number, bucket: number, into: EntryIndex[]): void {

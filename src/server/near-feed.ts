@@ -136,17 +136,13 @@ export class NearFeed implements TrackingClient {
    */
   touchReportedKeys(records: ByteReader): boolean {
     const { engine, tracker, curves } = this.#ports
-    const entries: EntryIndex[] = []
     for (let left = REPORTED_KEYS_MAX; records.remaining > 0; left--) {
       const record = records.varint()
       if (record === HITS_FOLLOW) return true
       if (left === 0) break
       const trackedKey = tracker.find(record, this)
       if (trackedKey === undefined || !engine.isPrimary(trackedKey.partition)) continue
-      entries.length = 0
-      engine.collectFrom(trackedKey.partition, trackedKey.hash >>> 0, entries)
-      for (const entry of entries) {
-        if (engine.hash(entry) >>> 0 !== trackedKey.hash >>> 0) continue
+      for (const entry of engine.withHash(trackedKey.partition, trackedKey.hash)) {
         engine.touch(entry)
         curves?.recordTouch(entry)
       }

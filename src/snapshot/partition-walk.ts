@@ -150,13 +150,10 @@ export class PartitionWalk implements PartitionWatcher {
   /** Rereads the entries that changed after the walk had passed them. @returns whether the time slice has ended */
   #drain(batch: EntryBatch, pace: Slice, bytesEnd: number): boolean {
     const { engine, partition, terms } = this.#options
-    const page = this.#page
     let count = 0
     for (const hash of this.#changed) {
       this.#changed.delete(hash)
-      page.length = 0
-      engine.collectFrom(partition, hash, page)
-      const found = page.filter((e) => engine.hash(e) >>> 0 === hash)
+      const found = engine.withHash(partition, hash)
       const words: number[] = []
       for (const e of found) {
         this.#readTerm(e)
