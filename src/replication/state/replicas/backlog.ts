@@ -261,32 +261,27 @@ export class Backlog {
   }
 
   #resizeColumns(slots: number): void {
-    const oldMask = this.#mask
-    const chunk = new Float64Array(slots)
-    const offset = new Uint32Array(slots)
-    const length = new Uint32Array(slots)
-    const partition = new Int32Array(slots)
-    const epoch = new Uint32Array(slots)
-    const sequence = new Float64Array(slots)
-    const next = new Float64Array(slots)
-    for (let record = this.first; record < this.end; record++) {
-      const from = record & oldMask
-      const to = record & (slots - 1)
-      chunk[to] = this.#chunkNumber[from] as number
-      offset[to] = this.#offset[from] as number
-      length[to] = this.#length[from] as number
-      partition[to] = this.#partition[from] as number
-      epoch[to] = this.#epoch[from] as number
-      sequence[to] = this.#sequence[from] as number
-      next[to] = this.#next[from] as number
-    }
+    this.#chunkNumber = this.#copyColumn(this.#chunkNumber, new Float64Array(slots))
+    this.#offset = this.#copyColumn(this.#offset, new Uint32Array(slots))
+    this.#length = this.#copyColumn(this.#length, new Uint32Array(slots))
+    this.#partition = this.#copyColumn(this.#partition, new Int32Array(slots))
+    this.#epoch = this.#copyColumn(this.#epoch, new Uint32Array(slots))
+    this.#sequence = this.#copyColumn(this.#sequence, new Float64Array(slots))
+    this.#next = this.#copyColumn(this.#next, new Float64Array(slots))
     this.#mask = slots - 1
-    this.#chunkNumber = chunk
-    this.#offset = offset
-    this.#length = length
-    this.#partition = partition
-    this.#epoch = epoch
-    this.#sequence = sequence
-    this.#next = next
+  }
+
+  /** Copies the slots of the kept records, in runs that end where either column wraps around. */
+  #copyColumn<Column extends Float64Array | Uint32Array | Int32Array>(
+    source: Column,
+    target: Column,
+  ): Column {
+    for (let record = this.first; record < this.end; ) {
+      const [from, to] = [record % source.length, record % target.length]
+      const count = Math.min(this.end - record, source.length - from, target.length - to)
+      target.set(source.subarray(from, from + count), to)
+      record += count
+    }
+    return target
   }
 }
