@@ -2,7 +2,7 @@
  * Compresses records and writes them to the store in order, in batches of about 200 KiB. `add` waits while more than
  * IN_FLIGHT_BYTES are unwritten. Free disk space is checked before the first batch and after every ROOM_EVERY_BYTES.
  *
- * A record is stored compressed only if that makes it smaller. After a record fails to shrink, compression is skipped
+ * A record is stored compressed only if that saves an eighth. After a record fails to shrink, compression is skipped
  * for the next few records, because compressing already compressed data costs as much as all other work together.
  */
 
@@ -134,7 +134,7 @@ export class RecordPipe {
       return undefined
     }
     const packed = await this.#compression.pack(raw)
-    if (packed !== undefined && packed.bytes.length < raw.length - (raw.length >>> 5)) {
+    if (packed !== undefined && packed.bytes.length < raw.length - (raw.length >>> 3)) {
       this.#untriedNext = UNTRIED_MIN
       return packed
     }

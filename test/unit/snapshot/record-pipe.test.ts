@@ -11,10 +11,13 @@ import { RecordKind } from '../../../src/snapshot/stored-record.ts'
 class CountedCompression implements Compression {
   held = 0
   heldMax = 0
+  calls = 0
+  keptShare = 0.5
 
   async pack(raw: Uint8Array): Promise<{ bytes: Uint8Array; release: () => void }> {
+    this.calls++
     this.heldMax = Math.max(this.heldMax, ++this.held)
-    return { bytes: raw.slice(0, raw.length / 2), release: () => void this.held-- }
+    return { bytes: raw.slice(0, raw.length * this.keptShare), release: () => void this.held-- }
   }
 
   unpack(): Promise<Uint8Array> {
@@ -92,4 +95,15 @@ it('RecordPipe releases the buffers of compressed records when the disk fails', 
   await pipe.end()
   await turns(100)
   expect(compression.held).toBe(0)
+})
+
+it.for([
+  { keptShare: 0.85, isWorthIt: true },
+  { keptShare: 0.95, isWorthIt: false },
+])('RecordPipe keeps compressing only if that saves enough: %o', async ({ keptShare, isWorthIt }) => {
+  const { store, compression, added } = begin()
+  compression.keptShare = keptShare
+  store.answer()
+  await added
+  expect(compression.calls > RECORDS / 4).toBe(isWorthIt)
 })
