@@ -248,8 +248,9 @@ export class RestoreRun {
         const region = this.#wanted(entry)
         if (region === undefined) return undefined
         const { set, bytes } = entry
-        this.#write(region, entry, bytes.slice(set.valueStart, set.valueEnd))
-        return this.#waitIfFull()
+        this.#write(region, entry, Buffer.from(bytes.subarray(set.valueStart, set.valueEnd)))
+        // The write continues in a microtask. The reader waits for that, so that its slice includes the write's time.
+        return this.#waitIfFull() ?? Promise.resolve()
       },
       large: async (entry, pieces) => {
         const region = this.#wanted(entry)
@@ -396,5 +397,13 @@ function ownCopy({ bytes, set }: StoredEntry): Omit<RestoredEntry, 'value'> {
   const reader = new ByteReader(bytes).reset(bytes, tagsStart, tagsEnd)
   const roles = readRoleList(reader, tagCount)
   const tags = readTagList(reader, tagCount - roles.length)
-  return { key: bytes.slice(keyStart, keyEnd), codec, createdAtMs, expiresAtMs, graceMs, tags, roles }
+  return {
+    key: Buffer.from(bytes.subarray(keyStart, keyEnd)),
+    codec,
+    createdAtMs,
+    expiresAtMs,
+    graceMs,
+    tags,
+    roles,
+  }
 }

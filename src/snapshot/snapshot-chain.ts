@@ -207,7 +207,9 @@ export class SnapshotChain {
   async #open(id: string, key: string, bytes: Uint8Array): Promise<OpenedRecord> {
     const record = unsealed(key, openRecord(key, bytes), await this.#openerOf(id))
     const { kind, crc } = record
-    return { key, kind, crc, storedBytes: bytes.length, raw: await this.#unpack(key, record) }
+    // Pass on a plain Uint8Array. A Buffer would make V8 discard the optimized code that also reads the clients' frames.
+    const { buffer, byteOffset, length } = await this.#unpack(key, record)
+    return { key, kind, crc, storedBytes: bytes.length, raw: new Uint8Array(buffer, byteOffset, length) }
   }
 
   async #unpack(key: string, { packed, rawBytes, body }: StoredRecord): Promise<Uint8Array> {
