@@ -11,12 +11,20 @@ import { protoFolder } from './proto-folder.ts'
  */
 const PLAIN = { longs: Number, enums: String, defaults: true }
 
+let loadedProtos: PackageDefinition | undefined
+
 /**
  * Loads the Cache and Admin services. Each decoded `oneof` gets an extra field that names the member which is set.
+ * The files are parsed only once, because parsing would stall a node that is serving.
  * @throws CacheError CONFIGURATION if the files are missing
  */
 export function loadProtos(): PackageDefinition {
-  return loadSync(['cache.proto', 'admin.proto'], { ...PLAIN, includeDirs: [protoFolder()], oneofs: true })
+  loadedProtos ??= loadSync(['cache.proto', 'admin.proto'], {
+    ...PLAIN,
+    includeDirs: [protoFolder()],
+    oneofs: true,
+  })
+  return loadedProtos
 }
 
 /**

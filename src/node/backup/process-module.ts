@@ -3,7 +3,9 @@
  * backups and restores that are started on it.
  */
 
+import { DirectoryStore } from '../../adapters/backup/directory-store.ts'
 import { FolderWorker } from '../../adapters/backup/folder-worker.ts'
+import { S3Store } from '../../adapters/backup/s3-store.ts'
 import { AdminChannel } from '../../adapters/grpc/admin-channel.ts'
 import { parsePlace } from '../../backup/backup-location.ts'
 import { PartAgent } from '../../backup/part-agent.ts'
@@ -89,7 +91,6 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
 class PeerChannels {
   readonly #host: ProcessContext
   readonly #channels = new Map<string, AdminChannel>()
-  #service: ConstructorParameters<typeof AdminChannel>[1] | undefined
 
   constructor(host: ProcessContext) {
     this.#host = host
@@ -98,13 +99,12 @@ class PeerChannels {
   /** @throws CacheError UNAVAILABLE, TIMEOUT, or the error that the node returns */
   async writeParts(address: string, request: WritePartsRequest): Promise<WritePartsReply> {
     const { config, tls, tokens } = this.#host
-    const { loadAdminService } = await import('../../adapters/grpc/proto.ts')
-    this.#service ??= loadAdminService()
+    const { adminServiceOf, loadProtos } = await import('../../adapters/grpc/proto.ts')
     // With this many channels, some lead to nodes that are gone. Close all; the needed ones are opened again.
     if (this.#channels.size > 2 * config.nodes.length + SPARE_CHANNELS) this.close()
     const channel =
       this.#channels.get(address) ??
-      new AdminChannel(address, this.#service, tls?.connector, () => tokens().token)
+      new AdminChannel(address, adminServiceOf(loadProtos()), tls?.connector, () => tokens().token)
     this.#channels.set(address, channel)
     return (await channel.call('writeParts', request, PARTS_TIMEOUT_MS)) as WritePartsReply
   }
@@ -144,10 +144,6 @@ async function openPlace(
   place: string,
   worker: FolderWorker | undefined,
 ): Promise<BackupStore> {
-  const [{ DirectoryStore }, { S3Store }] = await Promise.all([
-    import('../../adapters/backup/directory-store.ts'),
-    import('../../adapters/backup/s3-store.ts'),
-  ])
   const storage = backup?.storage
   if (place === '') {
     if (storage === undefined)
