@@ -45,6 +45,8 @@ export interface PartAgentPorts {
 const PART_BYTES = 64 * 1024 * 1024
 const PARTITIONS_MAX = 65_536
 const LEASE_MS = 20_000
+/** A backup gets a smaller share than other work, because storing the data takes further CPU time outside its slices. */
+const BACKUP_URGENCY = 0.25
 
 interface Task {
   readonly id: string
@@ -145,6 +147,7 @@ export class PartAgent {
     try {
       const pace = new Pace(this.#ports.work ?? new WorkScheduler(clock, scheduler), {
         workKind: 'backup',
+        urgency: BACKUP_URGENCY,
         bytesPerSecond,
         signal,
       })
