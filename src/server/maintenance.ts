@@ -47,7 +47,12 @@ export class Maintenance {
     }
     this.indexing = work.task('takeover', index, () => URGENT)
     this.#chores = [
-      this.#chore('expiry', () => this.#expire()),
+      // Entries expire on all primaries at once, so as a follower this node repeats as much work for each further copy.
+      this.#chore(
+        'expiry',
+        () => this.#expire(),
+        () => CAN_WAIT / parts.replicator().expiryAndEviction.meanCopies(),
+      ),
       this.#chore(
         'eviction',
         () => parts.replicator().expiryAndEviction.evict(STEP_ENTRIES) === STEP_ENTRIES,
@@ -67,9 +72,13 @@ export class Maintenance {
     for (const part of [this.timer, this.indexing, ...this.#chores]) part.cancel()
   }
 
-  /** Returns a task whose first step runs at once. Most often that finds nothing, and an idle node is spared a turn. */
-  #chore(kind: WorkKind, step: () => boolean): Task {
+  /**
+   * Returns a task whose first step runs at once. Most often that finds nothing, and an idle node is spared a turn.
+   * @param firstUrgency is asked each time the work falls behind
+   */
+  #chore(kind: WorkKind, step: () => boolean, firstUrgency: () => Urgency = () => CAN_WAIT): Task {
     const { work, memory } = this.#parts
+    let leastUrgency = CAN_WAIT
     let behindSinceMs: number | undefined
     const advance = (): boolean => {
       const isBehind = step()
@@ -79,11 +88,13 @@ export class Maintenance {
     }
     const urgency = (): Urgency => {
       if (memory.level === 'full' || (kind === 'eviction' && memory.level !== 'normal')) return URGENT
-      return Math.max(CAN_WAIT, (work.clock.monotonicMs() - (behindSinceMs ?? 0)) / URGENT_AFTER_MS)
+      return Math.max(leastUrgency, (work.clock.monotonicMs() - (behindSinceMs ?? 0)) / URGENT_AFTER_MS)
     }
     const task = work.task(kind, advance, urgency)
     const wake = (): void => {
-      if (behindSinceMs === undefined && advance()) task.wake()
+      if (behindSinceMs !== undefined || !advance()) return
+      leastUrgency = firstUrgency()
+      task.wake()
     }
     return { wake, cancel: task.cancel }
   }

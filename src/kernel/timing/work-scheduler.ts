@@ -68,8 +68,6 @@ export class WorkScheduler {
   readonly scheduler: Scheduler
   /** The entries that writes have removed to make room, since a stream last checked its slice. */
   uncheckedRemovals = 0
-  /** The number of followers that will repeat what the running slice has logged. */
-  followers = 0
   /** Called before each slice. */
   onSlice: ((kind: WorkKind, nowMs: number) => void) | undefined
   readonly #groups: Group[] = []
@@ -223,7 +221,6 @@ export class WorkScheduler {
     this.#lastWaitMs = waitMs
     const owedMs = this.#callsMs * weightOf(urgency)
     this.#steppedMs = startMs
-    this.followers = 0
     this.#sliceEndMs = startMs + Math.max(this.sliceMs(startMs), Math.min(SLICE_MS_MAX, owedMs))
     let result: boolean | 'resumed' = false
     try {
@@ -249,8 +246,7 @@ export class WorkScheduler {
     if (urgency < URGENT && this.isShared) {
       // All work that can wait rests together, so it has the share of the kind that is in the greatest hurry.
       const share = Math.max(urgency, ...this.#groups.map(urgencyOf).filter((other) => other < URGENT))
-      // The share includes the time of the followers, because this node repeats as much work of other primaries.
-      this.#rest(startMs, (tookMs * (1 + this.followers)) / share, nowMs)
+      this.#rest(startMs, tookMs / share, nowMs)
     }
     this.#plan()
   }

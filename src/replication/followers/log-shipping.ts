@@ -64,8 +64,7 @@ export class LogShipping {
     nowMs: number,
     staged: StagedValue | undefined,
   ): void {
-    const { log, work } = this.#parts
-    work.followers = replica.members.length
+    const { log } = this.#parts
     if (log.append(replica, outcome, nowMs, staged)) {
       if (staged !== undefined && log.isMedium(staged.value)) this.#mediumBytes += staged.value.totalBytes
       this.flushLater()

@@ -51,6 +51,12 @@ export class ExpiryAndEviction {
     this.#parts = parts
   }
 
+  /** Returns the mean number of nodes that apply a removal of this node, including itself. */
+  meanCopies(): number {
+    const { primaries } = this.#parts.replicas
+    return 1 + primaries.reduce((sum, { members }) => sum + members.length, 0) / (primaries.length || 1)
+  }
+
   /** Removes at most `limit` expired entries. Returns how many. */
   expireDue(limit: number): number {
     const { engine, clock } = this.#parts
