@@ -139,3 +139,13 @@ it("does not lengthen the slices of a peer's stream for the time that other peer
   await time.advance(RUN_MS)
   expect(applied.longestMs).toBeLessThanOrEqual(SLICE_MS + STEP_MS)
 })
+
+it('gives streams long slices while the memory is full, and short ones again afterwards', async () => {
+  const { time, work, applied } = startFollower(2, STEP_MS)
+  work.isMemoryFull = () => time.monotonicMs() < 100
+  await time.advance(1300)
+  expect(applied.longestMs).toBeCloseTo(50, 0)
+  applied.longestMs = 0
+  await time.advance(100)
+  expect(applied.longestMs).toBeLessThan(10)
+})
