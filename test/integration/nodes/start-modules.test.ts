@@ -5,7 +5,7 @@
 
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
@@ -45,7 +45,7 @@ async function resultOf(program: string, cwd: string): Promise<unknown> {
   return JSON.parse(stdout)
 }
 
-it('a starting node does not load the modules for gRPC reflection, backups or other commands', async () => {
+it('a starting node does not load gRPC reflection, the AWS SDK or other commands', async () => {
   using config = configure(9260, 1)
   const loaded = await modulesLoadedBy(config)
   const among = (part: string): string[] => loaded.filter((module) => module.includes(part))
@@ -58,7 +58,6 @@ it('a starting node does not load the modules for gRPC reflection, backups or ot
     expect(among(part)).not.toEqual([])
   for (const part of [
     '/@grpc/reflection/',
-    '/dist/lib/s3-store-',
     '/dist/lib/aws-sdk',
     '/dist/lib/snapshot-',
     '/dist/lib/admin-commands-',
@@ -67,13 +66,15 @@ it('a starting node does not load the modules for gRPC reflection, backups or ot
     expect(among(part)).toEqual([])
 })
 
-it('a node does not load the AWS SDK for a backup into a folder', async () => {
+it('a node loads no module for a backup into a folder, because that would stall its calls', async () => {
   using config = configure(9260, 1)
+  const atStart = await modulesLoadedBy(config)
+  rmSync(join(config.folder, 'modules'))
   const loaded = await modulesLoadedBy(config, async () => {
     const to = ['--to', join(config.folder, 'backups'), '-a', config.addresses.join(), ...PATIENT_COMMAND]
     expect(await runCommand(['snapshot', 'create', 'monday', ...to])).toMatchObject({ code: 0 })
   })
-  expect(loaded.filter((module) => module.includes('/dist/lib/directory-store-'))).not.toEqual([])
+  expect(new Set(loaded)).toEqual(new Set(atStart))
   expect(loaded.filter((module) => module.includes('aws-sdk'))).toEqual([])
 })
 
