@@ -8,7 +8,7 @@ import { Duplex } from 'node:stream'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { CacheError } from '../../kernel/errors.ts'
 import type { Dialer, FrameHandler, FrameStream, RelayRoute } from '../../wire/transport.ts'
-import { openTunnel, sendTunnelData, tunnelDataOf } from '../../wire/tunnel.ts'
+import { openTunnel, sendTunnelData, TUNNEL_CHUNK_BYTES, tunnelDataOf } from '../../wire/tunnel.ts'
 
 /** The tunnel is paused while more than this many bytes are unread. */
 const UNREAD_BYTES_MAX = 128 * 1024
@@ -17,6 +17,12 @@ const CONNECT_TIMEOUT_MS = 8000
 
 /** All tunnels build their frames here. A frame is copied when it is sent. */
 const writer = new ByteWriter(64)
+/**
+ * All tunnels gather the next part of a write here. It holds more than the shared write buffer (direct/outflow.ts), whose
+ * bytes must be copied before the tunnel's own socket uses that buffer.
+ */
+let portion: Buffer | undefined
+const PORTION_BYTES = 2 * TUNNEL_CHUNK_BYTES
 
 export class TunnelSocket extends Duplex {
   readonly remoteAddress: string
@@ -25,10 +31,12 @@ export class TunnelSocket extends Duplex {
   /** Receives the frames and events of the tunnel. */
   readonly handler: FrameHandler = {
     frame: (body) => this.#receive(Buffer.from(tunnelDataOf(body))),
-    drained: () => this.#completeWrite(),
+    drained: () => this.#send(),
     closed: (error) => this.#onClosed(error),
   }
   readonly #tunnel: FrameStream
+  /** The rest of the current write. It is copied only when the tunnel has room, so a slow reader causes no large copies. */
+  #unsent: Buffer[] = []
   #written: (() => void) | undefined
 
   /** @param address the other end of the connection, as `host:port` */
@@ -52,11 +60,9 @@ export class TunnelSocket extends Duplex {
   }
 
   override _writev(chunks: { chunk: Buffer }[], done: () => void): void {
-    // The copy also protects bytes in a shared write buffer, which the tunnel's own socket is about to use.
-    const bytes = Buffer.concat(chunks.map(({ chunk }) => chunk))
-    this.bytesWritten += bytes.length
-    if (sendTunnelData(this.#tunnel, writer, bytes)) done()
-    else this.#written = done
+    this.#unsent = chunks.map(({ chunk }) => chunk)
+    this.#written = done
+    this.#send()
   }
 
   override _final(done: () => void): void {
@@ -66,6 +72,7 @@ export class TunnelSocket extends Duplex {
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.#tunnel.close()
+    this.#unsent = []
     this.#completeWrite()
     done(error)
   }
@@ -75,6 +82,29 @@ export class TunnelSocket extends Duplex {
     process.nextTick(() => {
       if (!this.destroyed && !this.push(bytes)) this.#tunnel.pause()
     })
+  }
+
+  #send(): void {
+    while (this.#unsent.length > 0) if (!sendTunnelData(this.#tunnel, writer, this.#nextPortion())) return
+    this.#completeWrite()
+  }
+
+  #nextPortion(): Buffer {
+    portion ??= Buffer.allocUnsafeSlow(PORTION_BYTES)
+    let bytes = 0
+    let wholeChunks = 0
+    for (const chunk of this.#unsent) {
+      const copied = chunk.copy(portion, bytes)
+      bytes += copied
+      if (copied < chunk.length) {
+        this.#unsent[wholeChunks] = chunk.subarray(copied)
+        break
+      }
+      wholeChunks++
+    }
+    this.#unsent.splice(0, wholeChunks)
+    this.bytesWritten += bytes
+    return portion.subarray(0, bytes)
   }
 
   #completeWrite(): void {
