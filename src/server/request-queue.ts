@@ -9,10 +9,12 @@
  * has no limit of its own, because request-runner.ts pauses the stream while frames wait.
  *
  * A frame arrives in the buffer of the socket, and is usually finished at once. Only a frame that has to wait is copied
- * and queued.
+ * and queued. Large copies use pooled buffers, because on a busy node they would reach V8's old generation, and become
+ * garbage that only a full collection frees.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
+import { OWN_BUFFER_BYTES_MAX, SpareBuffers } from '../kernel/memory/spare-buffers.ts'
 import { readAtomicMember } from '../wire/atomic.ts'
 import { FrameType } from '../wire/frames.ts'
 import {
@@ -33,6 +35,8 @@ interface QueuedFrame {
   readonly arrivedMs: number
 }
 
+const SPARES = new SpareBuffers()
+
 export class RequestQueue {
   /** The operation that was read last. */
   readonly op: Operation = new Operation()
@@ -51,8 +55,10 @@ export class RequestQueue {
   readonly reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #cancelledMax: number
   readonly #frames: QueuedFrame[] = []
-  /** Whether the current REQUEST is still in the buffer of the socket. */
+  /** Whether the current REQUEST is in a buffer that will be reused, which is the socket's or a pooled one. */
   #isBorrowed = false
+  /** The current frame, if it has been copied for waiting. */
+  #copy: Uint8Array | undefined
   readonly #atomicMember: Operation = new Operation()
   #body: Uint8Array | undefined
   #nextRequestId = 0
@@ -77,12 +83,13 @@ export class RequestQueue {
     return this.reader.remaining > 0
   }
 
+  /** Queues a copy of the frame. */
   push(frame: Uint8Array, arrivedMs = 0): void {
-    this.#frames.push({ bytes: frame, arrivedMs })
+    this.#frames.push({ bytes: copyOf(frame), arrivedMs })
   }
 
   /**
-   * Makes a REQUEST the current frame of an empty queue, without copying it. Call `copyIfBorrowed` before the frame's
+   * Makes a REQUEST the current frame of an empty queue, without copying it. Call `leaveSocket` before the frame's
    * buffer is reused.
    */
   borrow(frame: Uint8Array, arrivedMs: number): void {
@@ -91,19 +98,28 @@ export class RequestQueue {
   }
 
   /** Copies the current frame out of the socket's buffer, unless the frame is finished or already copied. */
+  leaveSocket(): void {
+    if (!this.#isBorrowed || this.#body === undefined || this.#copy !== undefined) return
+    this.#copy = copyOf(this.#body)
+    this.#moveTo(this.#copy)
+  }
+
+  /** Gives the current frame a buffer that is never reused, for an operation that refers to the frame after it has run. */
   copyIfBorrowed(): void {
     if (!this.#isBorrowed || this.#body === undefined) return
     this.#isBorrowed = false
-    this.#body = new Uint8Array(this.#body)
-    this.reader.reset(this.#body, this.reader.at)
+    this.#moveTo(new Uint8Array(this.#body))
   }
 
   /**
    * Moves to the next frame, and returns its type. Read a REQUEST with `nextOperation`, and other frames with `reader`.
    */
   nextFrame(): number | undefined {
+    this.#releaseCopy()
     const queued = this.#frames.shift()
     if (queued === undefined) return undefined
+    this.#copy = queued.bytes
+    this.#isBorrowed = queued.bytes.length > OWN_BUFFER_BYTES_MAX
     const type = queued.bytes[0]
     if (type === FrameType.request) this.#begin(queued.bytes, queued.arrivedMs)
     else this.reader.reset(queued.bytes, 1)
@@ -138,6 +154,7 @@ export class RequestQueue {
 
   /** Ends the current REQUEST. */
   finish(): void {
+    this.#releaseCopy()
     this.#isBorrowed = false
     this.#body = undefined
     this.#cancelledIds = undefined
@@ -146,6 +163,17 @@ export class RequestQueue {
   clear(): void {
     this.#frames.length = 0
     this.finish()
+  }
+
+  #moveTo(body: Uint8Array): void {
+    this.#body = body
+    this.reader.reset(body, this.reader.at)
+  }
+
+  #releaseCopy(): void {
+    const copy = this.#copy
+    this.#copy = undefined
+    if (copy !== undefined && copy.length > OWN_BUFFER_BYTES_MAX) SPARES.give(new Uint8Array(copy.buffer))
   }
 
   #begin(frame: Uint8Array, arrivedMs: number): void {
@@ -186,4 +214,14 @@ export class RequestQueue {
     }
     op.valueEnd = this.reader.at
   }
+}
+
+function copyOf(frame: Uint8Array): Uint8Array {
+  const { length } = frame
+  if (length <= OWN_BUFFER_BYTES_MAX) return new Uint8Array(frame)
+  // Round the size up, so that the buffer also fits the frames that are a little longer.
+  const bytes = Math.ceil(length / OWN_BUFFER_BYTES_MAX) * OWN_BUFFER_BYTES_MAX
+  const buffer = SPARES.take(bytes) ?? new Uint8Array(bytes)
+  buffer.set(frame)
+  return buffer.subarray(0, length)
 }

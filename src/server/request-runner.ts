@@ -133,6 +133,8 @@ export class RequestRunner implements SessionHandlers {
   /** This stream's part of `sends.unsentBytes`. */
   #unsentBytes = 0
   #paused = false
+  /** Whether the stream only waits for its next slice. */
+  #isPausedBriefly = false
   #isClosed = false
 
   constructor(connection: EstablishedStream, ports: RunnerPorts) {
@@ -236,7 +238,7 @@ export class RequestRunner implements SessionHandlers {
           this.#receiveChunk(this.#requests.reader.reset(body, 1))
           return
         }
-        this.#requests.push(body.slice())
+        this.#requests.push(body)
         this.runQueue()
         return
       case FrameType.request: {
@@ -245,9 +247,9 @@ export class RequestRunner implements SessionHandlers {
         if (this.#requests.isEmpty && !this.#isBusy) {
           this.#requests.borrow(body, arrivedMs)
           this.#beginRequest()
-        } else this.#requests.push(new Uint8Array(body), arrivedMs)
+        } else this.#requests.push(body, arrivedMs)
         this.runQueue(nowMs)
-        this.#requests.copyIfBorrowed()
+        this.#requests.leaveSocket()
         if (!this.#isBulk) this.#ports.work.recordCall(nowMs, nowMs - this.#batchMs > QUIET_MS)
         return
       }
@@ -398,9 +400,11 @@ export class RequestRunner implements SessionHandlers {
 
   #pauseOrResumeStream(): void {
     const paused = this.#uploadedWrites.isResting || !this.#requests.isEmpty
-    if (paused === this.#paused) return
+    const isBrief = paused && this.#slice.isOver
+    if (paused === this.#paused && isBrief === this.#isPausedBriefly) return
     this.#paused = paused
-    if (paused) this.#stream.pause()
+    this.#isPausedBriefly = isBrief
+    if (paused) this.#stream.pause(isBrief)
     else this.#stream.resume()
   }
 

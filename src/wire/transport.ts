@@ -51,8 +51,12 @@ export interface FrameStream {
   readonly queuedBytes: number
   /** Requests a call of `drained` once the queued bytes have been written, even if `send` has not returned false. */
   awaitDrain?(): void
-  /** Stops delivering frames; flow control slows down the sender. */
-  pause(): void
+  /**
+   * Stops delivering frames; flow control slows down the sender.
+   * @param isBrief whether the caller will soon call `pause` or `resume` again, whatever the peer does. The transport may
+   * then stop reading its socket, which saves memory, but delays pings and window updates.
+   */
+  pause(isBrief?: boolean): void
   resume(): void
   /** Enlarges the flow-control window, if capacity allows. */
   widen?(kind: WideStream): void

@@ -58,7 +58,8 @@ export interface Carrier extends Outlet {
    * the bytes that were passed to `data`.
    */
   keep(view: Uint8Array): Uint8Array
-  pause(): void
+  /** Works like `FrameStream.pause`. */
+  pause(isBrief?: boolean): void
   /** Resumes delivery. Data that arrived during the pause may be delivered during this call. */
   resume(): void
 }

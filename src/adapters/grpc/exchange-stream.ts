@@ -100,10 +100,10 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.#outlet.join?.()
   }
 
-  pause(): void {
+  pause(isBrief = false): void {
     if (!this.#isOpen()) return
     this.#paused = true
-    this.#carrier?.pause()
+    this.#carrier?.pause(isBrief)
   }
 
   resume(): void {

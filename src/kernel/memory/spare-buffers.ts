@@ -8,7 +8,7 @@ export const OWN_BUFFER_BYTES_MAX: number = 16 * 1024
 /** The size fits any response. As garbage, such buffers would make V8 collect the application's whole heap. */
 const SPARE_BYTES_MAX = 2 * 1024 * 1024
 const TOTAL_BYTES_MAX = 4 * 1024 * 1024
-const SPARES_MAX = 8
+const SPARES_MAX = 32
 /** A small message must not get the largest buffers, because its receiver may keep the whole buffer. */
 const OVERSIZE_MAX = 32
 

@@ -50,6 +50,8 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   #events: CarrierEvents | undefined
   #unsentControlCount = 0
   #hasEnded = false
+  #isPausedBriefly = false
+  #isReading = true
   #hasActivity = true
 
   /** @param lastFrame the frame with which this end signals that it has finished sending */
@@ -112,12 +114,16 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     return copyOfRead(view)
   }
 
-  pause(): void {
+  pause(isBrief = false): void {
+    this.#isPausedBriefly = isBrief
     this.inflow.pause()
+    this.#stopOrStartReading()
   }
 
   resume(): void {
+    this.#isPausedBriefly = false
     this.inflow.resume()
+    this.#stopOrStartReading()
   }
 
   ping(answered: () => void, mustReturn = false): void {
@@ -125,14 +131,17 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     else this.#pings.listen(answered)
   }
 
-  /** Returns whether any data has arrived since this method was last called. */
+  /** Returns whether any data has arrived since this method was last called, or is waiting to be read. */
   takeActivity(): boolean {
-    const hasActivity = this.#hasActivity
+    const hasActivity = this.#hasActivity || !this.#isReading
     this.#hasActivity = false
     return hasActivity
   }
 
   end(): void {
+    // Nobody may resume the stream from now on, and the end of the connection has to be noticed.
+    this.#isPausedBriefly = false
+    this.#stopOrStartReading()
     this.#outflow.end(this.#lastFrame, () => {
       this.#hasEnded = true
       if (this.hasPeerEnded) this.destroy()
@@ -190,9 +199,19 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     try {
       this.readFrames(bytes, end)
       this.#pings.arrived()
+      if (this.#isPausedBriefly) this.#stopOrStartReading()
     } catch (error) {
       this.#fail(toCacheError(error))
     }
+  }
+
+  /** During a brief pause, the data that follows one read stays in the kernel and with the sender. */
+  #stopOrStartReading(): void {
+    const isReading = !this.#isPausedBriefly || !this.inflow.isHolding
+    if (isReading === this.#isReading) return
+    this.#isReading = isReading
+    if (isReading) this.socket.resume()
+    else this.socket.pause()
   }
 
   #fail(error: CacheError): void {

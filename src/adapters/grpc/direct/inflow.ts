@@ -1,8 +1,8 @@
 /**
  * The receiving side of a direct connection, which handles flow control and buffers data while the stream is paused.
  *
- * The socket is always read, so that a paused stream still answers pings. The flow-control window is renewed only for
- * delivered bytes, and a peer that exceeds the window is rejected. At most one window of data is therefore ever
+ * The socket is read during a long pause, so that the stream still answers pings. The flow-control window is renewed only
+ * for delivered bytes, and a peer that exceeds the window is rejected. At most one window of data is therefore ever
  * buffered here.
  */
 
@@ -17,11 +17,14 @@ const RENEW_SHARE = 1 / 4
  * bytes.
  */
 export const INCREMENT_BYTES_MIN: number = Math.floor(INITIAL_WINDOW_BYTES * RENEW_SHARE)
-/**
- * The minimum size of a buffer block. Buffered bytes are packed into blocks, so that many short frames take no more
- * memory than one long frame.
- */
+/** Buffered bytes are packed into blocks, so that many short frames take no more memory than one long frame. */
 const BLOCK_BYTES = 16 * 1024
+const SPARE_BLOCKS_MAX = 128
+/**
+ * Blocks that all streams of the process reuse. On a busy node, a block waits long enough to reach V8's old generation,
+ * where only a full collection would free it.
+ */
+const spareBlocks: Uint8Array[] = []
 
 interface Block {
   readonly bytes: Uint8Array
@@ -71,6 +74,10 @@ export class Inflow {
     this.#checkEnd()
   }
 
+  get isHolding(): boolean {
+    return this.#waiting.length > 0
+  }
+
   widen(windowBytes: number): void {
     const bytes = windowBytes - this.#windowBytes
     if (bytes < INCREMENT_BYTES_MIN) return
@@ -86,7 +93,9 @@ export class Inflow {
     this.#isPaused = false
     for (let block = this.#waiting[0]; block !== undefined && !this.#isPaused; block = this.#waiting[0]) {
       block.start = this.#deliver(block.bytes, block.start, block.end)
-      if (block.start === block.end) this.#waiting.shift()
+      if (block.start < block.end) continue
+      this.#waiting.shift()
+      if (spareBlocks.length < SPARE_BLOCKS_MAX) spareBlocks.push(block.bytes)
     }
     this.#checkEnd()
   }
@@ -110,7 +119,7 @@ export class Inflow {
     for (let at = 0; at < bytes.length; ) {
       let block = this.#waiting.at(-1)
       if (block === undefined || block.end === block.bytes.length) {
-        block = { bytes: Buffer.allocUnsafeSlow(Math.max(BLOCK_BYTES, bytes.length - at)), start: 0, end: 0 }
+        block = { bytes: spareBlocks.pop() ?? new Uint8Array(BLOCK_BYTES), start: 0, end: 0 }
         this.#waiting.push(block)
       }
       const piece = bytes.subarray(at, at + block.bytes.length - block.end)
