@@ -140,24 +140,27 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(near.stream.send(frame(10, 0))).toBe(true)
     })
 
-    it('slows the sender down while the receiver is paused, and loses no frame', async () => {
-      for (const turned of [false, true]) {
-        const { near, far } = await connect()
-        const [sender, receiver] = turned ? [far, near] : [near, far]
-        receiver.stream.pause()
-        const count = 400
-        for (let i = 0; i < count; i++) sender.stream.send(frame(60_000, i))
-        await net.quiet()
-        expect(receiver.bodies.length).toBe(0)
-        if (net.holdsSenderBack) expect(sender.stream.queuedBytes).toBeGreaterThan(10_000_000)
-        receiver.stream.resume()
-        await net.until(() => receiver.bodies.length === count)
-        expect(receiver.bodies.every((body, i) => body[1] === (i & 0xff))).toBe(true)
-        expect(sender.stream.queuedBytes).toBe(0)
-        near.stream.close()
-        await net.until(() => near.ends.length === 1 && far.ends.length === 1)
-      }
-    })
+    it.for([false, true])(
+      'slows the sender down while the receiver is paused (briefly: %s), and loses no frame',
+      async (isBrief) => {
+        for (const turned of [false, true]) {
+          const { near, far } = await connect()
+          const [sender, receiver] = turned ? [far, near] : [near, far]
+          receiver.stream.pause(isBrief)
+          const count = 400
+          for (let i = 0; i < count; i++) sender.stream.send(frame(60_000, i))
+          await net.quiet()
+          expect(receiver.bodies.length).toBe(0)
+          if (net.holdsSenderBack) expect(sender.stream.queuedBytes).toBeGreaterThan(10_000_000)
+          receiver.stream.resume()
+          await net.until(() => receiver.bodies.length === count)
+          expect(receiver.bodies.every((body, i) => body[1] === (i & 0xff))).toBe(true)
+          expect(sender.stream.queuedBytes).toBe(0)
+          near.stream.close()
+          await net.until(() => near.ends.length === 1 && far.ends.length === 1)
+        }
+      },
+    )
 
     it('can be paused from the frame handler, so that each resume delivers one frame', async () => {
       const { near, far } = await connect()

@@ -11,7 +11,7 @@ import {
   WorkScheduler,
 } from '../../../src/kernel/timing/work-scheduler.ts'
 import { WORK_KINDS } from '../../../src/kernel/timing/work-times.ts'
-import { Maintenance } from '../../../src/server/maintenance.ts'
+import { Maintenance, type MaintenanceParts } from '../../../src/server/maintenance.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
@@ -145,7 +145,7 @@ it("does not lengthen the slices of a peer's stream for the time that other peer
 it('gives streams long slices while the memory is full, and short ones again afterwards', async () => {
   const { time, work, applied } = startFollower(2, STEP_MS)
   const memory = new MemoryAccount(2 ** 28)
-  new Maintenance({ work, memory }).close()
+  new Maintenance({ work, memory } as MaintenanceParts).close()
   memory.add('engine', memory.fullBytes)
   await time.advance(100)
   memory.add('engine', -memory.fullBytes)

@@ -1,5 +1,6 @@
 /** Tests `RequestQueue`, which keeps the requests of one client in the order in which they were sent. */
 
+import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { RequestQueue } from '../../../src/server/request-queue.ts'
@@ -115,4 +116,37 @@ it("RequestQueue copies a frame out of the caller's buffer only if some operatio
   expect(processFrame(queue)).toEqual([3, 4])
   queue.nextFrame()
   expect([queue.arrivedMs, ...processFrame(queue)]).toEqual([7, 5, 6])
+})
+
+it('RequestQueue reuses no buffer while its frame waits or runs, or after an operation has kept it', () => {
+  const step = fc.record({
+    client: fc.nat(2),
+    action: fc.constantFrom('receive', 'receive', 'keep', 'finish', 'finish'),
+    operations: fc.constantFrom(1, 6000, 9000, 20_000),
+  })
+  const property = fc.property(fc.array(step, { maxLength: 40, size: 'max' }), (steps) => {
+    const clients = [0, 1, 2].map(() => ({ queue: new RequestQueue(1), sent: [] as Uint8Array[] }))
+    const kept: [Uint8Array | undefined, Uint8Array | undefined][] = []
+    for (const [number, { client, action, operations }] of steps.entries()) {
+      const { queue, sent } = clients[client] as (typeof clients)[number]
+      if (action === 'receive') {
+        const frame = request(number, 1, operations)
+        sent.push(frame.slice())
+        if (queue.isEmpty) queue.borrow(frame, 0)
+        else queue.push(frame)
+        queue.leaveSocket()
+        frame.fill(0xee)
+      } else if (action === 'keep') {
+        queue.copyIfBorrowed()
+        kept.push([queue.body, sent[0]])
+      } else {
+        queue.finish()
+        sent.shift()
+        queue.nextFrame()
+      }
+      for (const [body, frame] of [...kept, ...clients.map(({ queue, sent }) => [queue.body, sent[0]])])
+        expect(Buffer.compare(body ?? Buffer.of(), frame ?? Buffer.of())).toBe(0)
+    }
+  })
+  fc.assert(property, { numRuns: 50 })
 })

@@ -37,7 +37,7 @@ class Wire extends Duplex {
   moveTo(other: Wire | undefined, bytesMax: number): void {
     let left = bytesMax
     for (let write = this.#writes[0]; write !== undefined; write = this.#writes[0]) {
-      if (left === 0 && write.bytes.length > 0) return
+      if ((left === 0 || other?.isPaused()) && write.bytes.length > 0) return
       const read = Buffer.from(write.bytes.subarray(0, left))
       write.bytes = write.bytes.subarray(read.length)
       left -= read.length
@@ -103,7 +103,18 @@ function connectedPair() {
 const size = fc.oneof(fc.nat(20), fc.nat(5000), fc.integer({ min: 60_000, max: 70_000 }), fc.nat(600_000))
 const step = fc.record({
   side: fc.constantFrom(0 as const, 1 as const),
-  kind: fc.constantFrom('send', 'send', 'parts', 'move', 'move', 'pause', 'pause later', 'resume', 'widen'),
+  kind: fc.constantFrom(
+    'send',
+    'send',
+    'parts',
+    'move',
+    'move',
+    'pause',
+    'pause briefly',
+    'pause later',
+    'resume',
+    'widen',
+  ),
   size,
 })
 
@@ -115,6 +126,7 @@ it('a direct connection delivers every frame complete and in order, and then clo
       if (kind === 'send' || kind === 'parts') end.send(size, kind === 'parts')
       else if (kind === 'move') end.wire.moveTo(ends[side === 0 ? 1 : 0].wire, size)
       else if (kind === 'pause') end.stream.pause()
+      else if (kind === 'pause briefly') end.stream.pause(true)
       else if (kind === 'pause later') end.state.pausesAfterFrame = true
       else if (kind === 'resume') end.stream.resume()
       else accepted.widen(size)
@@ -156,6 +168,23 @@ it.each([
     ends[side].stream.resume()
     await settle()
     expect(ends[side].got).toHaveLength(50)
+  },
+)
+
+it.for(['resume', 'pause', 'close'] as const)(
+  'a stream that is paused briefly stops reading its socket until %s is called, and does not count as silent',
+  async (call) => {
+    const { ends, accepted, settle } = connectedPair()
+    accepted.widen(WINDOW_BYTES)
+    await settle()
+    ends[1].stream.pause(true)
+    for (let i = 0; i < 20; i++) ends[0].send(50_000, false)
+    await settle()
+    expect(ends[0].wire.movedBytes).toBeLessThan(60_000)
+    expect([accepted.takeActivity(), accepted.takeActivity()]).toEqual([true, true])
+    ends[1].stream[call]()
+    await settle()
+    expect(ends[0].wire.movedBytes).toBeGreaterThan(1_000_000)
   },
 )
 

@@ -4,6 +4,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { TunnelSocket } from '../../../../src/adapters/grpc/tunnel-socket.ts'
 import { openFrame } from '../../../../src/wire/frames.ts'
+import type { FrameStream } from '../../../../src/wire/transport.ts'
 import { tunnelDataOf } from '../../../../src/wire/tunnel.ts'
 
 const KIB = 1024
@@ -17,14 +18,14 @@ function slowTunnel(onSend = () => {}) {
     queuedBytes: 0,
     awaitDrain() {},
     close() {},
-    send(message) {
+    send(message: Uint8Array) {
       received.push(Buffer.from(tunnelDataOf(openFrame(message, 0, message.length))))
       tunnel.queuedBytes += message.length
       onSend()
       return true
     },
   }
-  const socket = new TunnelSocket(tunnel, '127.0.0.1:1')
+  const socket = new TunnelSocket(tunnel as unknown as FrameStream, '127.0.0.1:1')
   const drain = () => {
     tunnel.queuedBytes = 0
     socket.handler.drained()
