@@ -287,7 +287,11 @@ export class RequestRunner implements SessionHandlers {
 
   /** Runs the queue until it is empty or blocked, or the slice is used up. */
   runQueue(nowMs: number = this.#ports.clock.monotonicMs()): void {
-    if (this.#isClosed || this.#slice.isOver || this.#isBusy) return
+    if (this.#isClosed || this.#isBusy) return
+    if (this.#slice.isOver) {
+      this.#pauseOrResumeStream()
+      return
+    }
     this.calls.begin(nowMs)
     this.#slice.begin(nowMs)
     this.#isBusy = true
