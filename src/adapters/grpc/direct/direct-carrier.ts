@@ -75,6 +75,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     })
     socket.on('end', () => this.destroy())
     socket.on('close', () => {
+      this.#stopOrStartReading()
       this.#outflow.drop()
       this.#events?.closed()
     })
@@ -207,9 +208,10 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
 
   /** During a brief pause, the data that follows one read stays in the kernel and with the sender. */
   #stopOrStartReading(): void {
-    const isReading = !this.#isPausedBriefly || !this.inflow.isHolding
+    const isReading = !this.#isPausedBriefly || !this.inflow.isHolding || this.socket.destroyed
     if (isReading === this.#isReading) return
     this.#isReading = isReading
+    this.#pings.setReading(isReading)
     if (isReading) this.socket.resume()
     else this.socket.pause()
   }

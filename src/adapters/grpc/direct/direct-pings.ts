@@ -36,6 +36,7 @@ export class DirectPings {
   /** The callbacks to run as soon as any bytes arrive. */
   #listeners: (() => void)[] | undefined
   readonly #sendSign: (() => void) | undefined
+  #signTimer: NodeJS.Timeout | undefined
   #signCheckedMs = 0
   #writtenAtSignCheck = 0
   #checkedMs = 0
@@ -93,6 +94,15 @@ export class DirectPings {
     this.#checkedMs = Math.floor(nowMs)
     this.#writtenAtCheck = bytesWritten
     if (isQuiet && this.#unanswered.length < UNANSWERED_MAX) this.ping(undefined)
+  }
+
+  /** While the socket is not read, the peer's PINGs wait in the kernel, so signs of life replace the answers. */
+  setReading(isReading: boolean): void {
+    clearInterval(this.#signTimer)
+    if (isReading) return
+    this.#signTimer = setInterval(() => {
+      if (this.#socket.writableLength === 0) this.#sendSign?.()
+    }, SIGN_MS).unref()
   }
 
   #checkSign(nowMs: number): void {

@@ -9,7 +9,7 @@ import type { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { setImmediate as turn } from 'node:timers/promises'
 import fc from 'fast-check'
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import type { Carrier } from '../../../../src/adapters/grpc/carrier.ts'
 import { WINDOW_BYTES } from '../../../../src/adapters/grpc/channel-options.ts'
 import { AcceptedDirect, DialledDirect } from '../../../../src/adapters/grpc/direct/direct-ends.ts'
@@ -187,6 +187,29 @@ it.for(['resume', 'pause', 'close'] as const)(
     expect(ends[0].wire.movedBytes).toBeGreaterThan(1_000_000)
   },
 )
+
+it('a node that has stopped reading a socket shows the client that it is alive, until the socket closes', async () => {
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
+  onTestFinished(() => void vi.useRealTimers())
+  const { ends, dialled, accepted, settle } = connectedPair()
+  ends[1].stream.pause(true)
+  ends[0].send(1000, false)
+  await settle()
+  const answered = vi.fn()
+  for (let count = 1; count <= 3; count++) {
+    dialled.ping(answered)
+    vi.advanceTimersByTime(150)
+    await settle()
+    expect(answered).toHaveBeenCalledTimes(count)
+  }
+
+  // The signs must not pile up for a client that does not read.
+  vi.advanceTimersByTime(60_000)
+  expect(accepted.destroyed).toBe(false)
+  accepted.destroy()
+  await turn()
+  expect(vi.getTimerCount()).toBe(0)
+})
 
 it('a node closes a connection whose peer keeps sending pings and never reads the answers', async () => {
   const { ends, accepted } = connectedPair()
