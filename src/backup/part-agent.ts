@@ -17,8 +17,10 @@ import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
 import { Pace } from '../snapshot/pace.ts'
 import type { SnapshotProgress, SnapshotSource } from '../snapshot/snapshot-writer.ts'
+import { WriterMemory } from '../snapshot/writer-memory.ts'
 import type { WritePartsReply, WritePartsRequest } from '../wire/services/admin.ts'
 import { checkBackupName } from './backup-manifest.ts'
+import { ChunkPool } from './chunk-pool.ts'
 import { writePart } from './part-writer.ts'
 
 export interface PartSource extends SnapshotSource {
@@ -151,6 +153,7 @@ export class PartAgent {
         bytesPerSecond,
         signal,
       })
+      const buffers = { chunks: new ChunkPool(), memory: new WriterMemory() }
       for (const some of this.#portions(partitions)) {
         const part = `${nodeId}-${randomHex(random, 16)}`
         const source = this.#ports.source(some)
@@ -161,6 +164,7 @@ export class PartAgent {
           node: nodeId,
           source,
           store,
+          ...buffers,
           compression,
           pace,
           clock,

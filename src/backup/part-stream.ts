@@ -18,6 +18,7 @@ import { decodeSummary, type PartitionSummary } from '../snapshot/manifest.ts'
 import type { SnapshotStore } from '../snapshot/snapshot-store.ts'
 import { openRecord, unsealed } from '../snapshot/stored-record.ts'
 import type { PartPartition } from './backup-manifest.ts'
+import type { ChunkPool } from './chunk-pool.ts'
 
 export const FRAME_HEAD_BYTES = 6
 const QUEUED_BYTES = 256 * 1024
@@ -26,6 +27,7 @@ export class PartStream implements SnapshotStore {
   /** Completely written partitions. */
   readonly partitions: PartPartition[] = []
   readonly #id: string
+  readonly #chunks: ChunkPool
   readonly #opener: Opener | undefined
   readonly #queue: Uint8Array[] = []
   #queuedBytes = 0
@@ -41,16 +43,17 @@ export class PartStream implements SnapshotStore {
    * @param id the id of the snapshot that is being written
    * @param opener decrypts the snapshot's records, if they are encrypted
    */
-  constructor(id: string, opener?: Opener) {
+  constructor(id: string, chunks: ChunkPool, opener?: Opener) {
+    this.#chunks = chunks
     this.#opener = opener
     this.#id = id
   }
 
   async write(changes: readonly DurableChange[]): Promise<void> {
     if (this.#error !== undefined) throw this.#error
-    // Copy the records into a new chunk, because the snapshot writer reuses its buffers.
-    const chunk = this.#frame(changes)
-    if (chunk.length > 0) {
+    if (changes.length > 0) {
+      // Copy the records into a chunk, because the snapshot writer reuses its buffers.
+      const chunk = this.#frame(changes)
       this.#queue.push(chunk)
       this.#queuedBytes += chunk.length
       this.#wakeReader?.()
@@ -123,7 +126,7 @@ export class PartStream implements SnapshotStore {
   #frame(changes: readonly DurableChange[]): Uint8Array {
     let bytes = 0
     for (const { key, value } of changes) bytes += FRAME_HEAD_BYTES + key.length + (value?.length ?? 0)
-    const chunk = Buffer.allocUnsafeSlow(bytes)
+    const chunk = this.#chunks.take(bytes)
     let at = 0
     for (const { key, value } of changes) {
       if (value === undefined) throw writeOnly()

@@ -11,7 +11,9 @@ import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
 import type { Pace } from '../snapshot/pace.ts'
 import { type SnapshotProgress, type SnapshotSource, SnapshotWriter } from '../snapshot/snapshot-writer.ts'
+import type { WriterMemory } from '../snapshot/writer-memory.ts'
 import { type PartRecord, partDataName, partRecordName, writeDescribed } from './backup-manifest.ts'
+import type { ChunkPool } from './chunk-pool.ts'
 import { PartStream } from './part-stream.ts'
 
 export interface PartWriterOptions {
@@ -22,6 +24,9 @@ export interface PartWriterOptions {
   readonly node: string
   readonly source: SnapshotSource
   readonly store: BackupStore
+  /** The buffers, which the parts of a backup use one after another. */
+  readonly chunks: ChunkPool
+  readonly memory?: WriterMemory
   readonly compression: Compression
   readonly pace: Pace
   readonly clock: Clock
@@ -35,13 +40,16 @@ export interface PartWriterOptions {
  * @throws CacheError ABORTED, or any error of the store. The part is then not included in the backup.
  */
 export async function writePart(options: PartWriterOptions): Promise<PartRecord | undefined> {
-  const { backup, part, clusterId, node, store, clock, signal, onProgress } = options
+  const { backup, part, clusterId, node, store, chunks, clock, signal, onProgress } = options
   const startedMs = clock.wallMs()
   const { keys } = options.compression
   const sealer = await keys?.newSealer()
-  const stream = new PartStream(part, await openerFor(keys, part, sealer?.sealedWith))
+  const stream = new PartStream(part, chunks, await openerFor(keys, part, sealer?.sealedWith))
   const storing = store
-    .put(partDataName(backup, part), stream.content(), { signal })
+    .put(partDataName(backup, part), stream.content(), {
+      signal,
+      onChunkDone: (chunk) => chunks.release(chunk),
+    })
     .catch((error: unknown) => {
       stream.fail(error)
       throw error

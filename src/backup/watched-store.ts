@@ -5,7 +5,13 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import type { BackupCallOptions, BackupRange, BackupStore, StoredObject } from '../snapshot/backup-store.ts'
+import type {
+  BackupCallOptions,
+  BackupRange,
+  BackupStore,
+  PutOptions,
+  StoredObject,
+} from '../snapshot/backup-store.ts'
 
 export class WatchedStore implements BackupStore {
   readonly where: string
@@ -41,11 +47,7 @@ export class WatchedStore implements BackupStore {
     }
   }
 
-  async put(
-    name: string,
-    content: AsyncIterable<Uint8Array>,
-    options: BackupCallOptions = {},
-  ): Promise<number> {
+  async put(name: string, content: AsyncIterable<Uint8Array>, options: PutOptions = {}): Promise<number> {
     const watch = new Watch(
       this.#scheduler,
       this.#stallMs,
@@ -67,7 +69,7 @@ export class WatchedStore implements BackupStore {
       }
     }
     watch.begin()
-    return watch.end(this.#store.put(name, observed(), { signal: watch.signal }))
+    return watch.end(this.#store.put(name, observed(), { ...options, signal: watch.signal }))
   }
 
   async *get(name: string, options: BackupRange = {}): AsyncIterable<Uint8Array> {

@@ -20,6 +20,11 @@ export interface BackupCallOptions {
   readonly signal?: AbortSignal
 }
 
+export interface PutOptions extends BackupCallOptions {
+  /** Receives each chunk of the content once the store no longer reads it. After an error, some are never reported. */
+  readonly onChunkDone?: (chunk: Uint8Array) => void
+}
+
 export interface BackupRange extends BackupCallOptions {
   /** First byte to read. Default 0. */
   readonly from?: number
@@ -33,12 +38,12 @@ export interface BackupStore {
   /**
    * Stores an object atomically.
    * @param content the data, which is read as fast as the store accepts it. If the iterator throws, nothing is stored.
-   * Yielded bytes must not be modified afterwards.
+   * A yielded chunk must not be modified until `onChunkDone` has received it.
    * @returns the number of bytes stored
    * @throws CacheError UNAVAILABLE if the store cannot be reached, PERMISSION_DENIED, CONFIGURATION if the store does
    * not exist, OVERLOADED if it is full
    */
-  put(name: string, content: AsyncIterable<Uint8Array>, options?: BackupCallOptions): Promise<number>
+  put(name: string, content: AsyncIterable<Uint8Array>, options?: PutOptions): Promise<number>
   /**
    * Yields the bytes of an object, or of a range in it, in chunks of any size. A range is cut off at the end of the
    * object.

@@ -10,7 +10,7 @@
  */
 
 import type { Engine, EntryIndex, LargeValue } from '../engine/engine.ts'
-import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
+import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { Effect, EffectKind, readEffect } from '../replication/log/effects.ts'
 import { EntryEncoder } from '../replication/log/entry-encoder.ts'
@@ -20,7 +20,7 @@ export const PIECE_BYTES: number = 256 * 1024
 
 /** Collects the encoded entries of one snapshot record, and references to their large values. */
 export class EntryBatch {
-  readonly writer: ByteWriter = new ByteWriter(320 * 1024)
+  readonly writer: ByteWriter
   readonly large: LargeValue[] = []
   largeBytes = 0
   entries = 0
@@ -39,7 +39,8 @@ export class EntryBatch {
   readonly #engine: Engine
   readonly #encoder: EntryEncoder
 
-  constructor(engine: Engine) {
+  constructor(engine: Engine, writer: ByteWriter) {
+    this.writer = writer
     this.#engine = engine
     this.#encoder = new EntryEncoder(engine)
   }

@@ -37,6 +37,10 @@ const PACK_FROM_BYTES = 256
 /** The size of the batch buffer, which fits a nearly full batch plus the largest usual record. */
 const ARENA_BYTES = 576 * 1024
 
+export function newArena(): Uint8Array {
+  return new Uint8Array(Buffer.allocUnsafeSlow(ARENA_BYTES).buffer)
+}
+
 export interface AddedRecord {
   readonly key: string
   readonly kind: RecordKind
@@ -65,14 +69,20 @@ export class RecordPipe {
    * The shared buffer for the encoded records of one batch. A separate buffer per record would keep the garbage
    * collector busy.
    */
-  readonly #arena: Uint8Array = new Uint8Array(Buffer.allocUnsafeSlow(ARENA_BYTES).buffer)
+  readonly #arena: Uint8Array
   #arenaUsed = 0
   #untried = 0
   #untriedNext = UNTRIED_MIN
   #error: unknown
 
   /** @param sealer encrypts all records but the manifest */
-  constructor(store: SnapshotStore, compression: Compression, sealer?: Sealer) {
+  constructor(
+    store: SnapshotStore,
+    compression: Compression,
+    sealer?: Sealer,
+    arena: Uint8Array = newArena(),
+  ) {
+    this.#arena = arena
     this.#sealer = sealer
     this.#store = store
     this.#compression = compression

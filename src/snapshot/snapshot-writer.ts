@@ -29,7 +29,7 @@ import {
   recordKey,
   usesKey,
 } from './layout.ts'
-import { LiveTerms } from './live-terms.ts'
+import type { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
   FORMAT,
@@ -50,6 +50,7 @@ import type { PartitionLayer, SnapshotChain } from './snapshot-chain.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { chainCrc, RecordKind } from './stored-record.ts'
 import { TermTable } from './term-table.ts'
+import { WriterMemory } from './writer-memory.ts'
 
 /** The data of the node that the snapshot writer reads. */
 export interface SnapshotSource {
@@ -91,6 +92,8 @@ export interface SnapshotWriterOptions {
   /** Encrypts the snapshot. */
   readonly sealer?: Sealer | undefined
   readonly source: SnapshotSource
+  /** Buffers that no running writer uses. By default the writer allocates its own. */
+  readonly memory?: WriterMemory
   readonly pace: Pace
   readonly clock: Clock
   readonly log: Log
@@ -130,16 +133,13 @@ interface Tally {
 
 export class SnapshotWriter {
   readonly #options: SnapshotWriterOptions
+  readonly #memory: WriterMemory
   readonly #pipe: RecordPipe
   readonly #batches: EntryBatch[] = []
   readonly #freeBatches: EntryBatch[] = []
   readonly #done: number[] = []
   readonly #skipped: SkippedPartition[] = []
-  /**
-   * The hashes of the current partition's live entries (`#terms`) and of its entries in the base snapshot (`#known`).
-   * Both tables are reused for every partition.
-   */
-  readonly #terms: LiveTerms = new LiveTerms()
+  /** The hashes of the current partition's entries in the base snapshot. The table is reused for every partition. */
   readonly #known: TermTable = new TermTable()
   #partitions = 0
   #entries = 0
@@ -153,7 +153,8 @@ export class SnapshotWriter {
 
   constructor(options: SnapshotWriterOptions) {
     this.#options = options
-    this.#pipe = new RecordPipe(options.store, options.compression, options.sealer)
+    this.#memory = options.memory ?? new WriterMemory()
+    this.#pipe = new RecordPipe(options.store, options.compression, options.sealer, this.#memory.arena)
   }
 
   /**
@@ -197,7 +198,7 @@ export class SnapshotWriter {
     const tally: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
     const numbers = { next: 0, writtenEntries: 0 }
     for (let walks = 0; walks < WALKS_MAX; walks++) {
-      const terms = this.#terms
+      const { terms } = this.#memory
       terms.clear()
       const asBase =
         base === undefined
@@ -550,7 +551,7 @@ export class SnapshotWriter {
   #takeBatch(): EntryBatch {
     const spare = this.#freeBatches.pop()
     if (spare !== undefined) return spare
-    const batch = new EntryBatch(this.#options.source.engine)
+    const batch = new EntryBatch(this.#options.source.engine, this.#memory.batch(this.#batches.length))
     this.#batches.push(batch)
     return batch
   }

@@ -66,6 +66,19 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
+  it('a backup store reports each chunk once, and only when it may be overwritten', async () => {
+    const store = await open()
+    const bytes = 18 * MIB + 12_345
+    let reportedBytes = 0
+    const onChunkDone = (chunk: Uint8Array): void => {
+      reportedBytes += chunk.fill(0xee).length
+    }
+    await store.put('overwritten', randomChunks(bytes, 8), { onChunkDone })
+    expect(reportedBytes).toBe(bytes)
+    expect((await whole(store.get('overwritten'))).equals(await whole(randomChunks(bytes, 8)))).toBe(true)
+    await store.close()
+  })
+
   it('a backup store returns a byte range of an object', async () => {
     const store = await open()
     const bytes = 3 * MIB + 7

@@ -17,6 +17,7 @@ import type {
   BackupCallOptions,
   BackupRange,
   BackupStore,
+  PutOptions,
   StoredObject,
 } from '../../snapshot/backup-store.ts'
 import { folderError } from './folder-error.ts'
@@ -83,11 +84,7 @@ export class DirectoryStore implements BackupStore {
     return store
   }
 
-  async put(
-    name: string,
-    content: AsyncIterable<Uint8Array>,
-    options: BackupCallOptions = {},
-  ): Promise<number> {
+  async put(name: string, content: AsyncIterable<Uint8Array>, options: PutOptions = {}): Promise<number> {
     checkObjectName(name)
     const { step, file } = await this.#begin()
     try {
@@ -95,13 +92,17 @@ export class DirectoryStore implements BackupStore {
       const writing: Promise<unknown>[] = []
       let bytes = 0
       for await (const whole of content) {
+        const pieces: Promise<unknown>[] = []
         for (let from = 0; from < whole.length; from += PIECE_BYTES) {
           throwIfAborted(options.signal)
           if (writing.length === PIECES_AHEAD) await writing.shift()
           const piece = whole.subarray(from, from + PIECE_BYTES)
-          writing.push(awaitedLater(step('writing', 'write', file, bytes, [piece])))
+          const written = awaitedLater(step('writing', 'write', file, bytes, [piece]))
+          writing.push(written)
+          pieces.push(written)
           bytes += piece.length
         }
+        void awaitedLater(Promise.all(pieces).then(() => options.onChunkDone?.(whole)))
       }
       await Promise.all(writing)
       throwIfAborted(options.signal)

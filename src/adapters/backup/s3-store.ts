@@ -9,6 +9,7 @@ import type {
   BackupCallOptions,
   BackupRange,
   BackupStore,
+  PutOptions,
   StoredObject,
 } from '../../snapshot/backup-store.ts'
 import type { S3 } from './s3/aws-sdk.ts'
@@ -66,9 +67,9 @@ export class S3Store implements BackupStore {
     return store
   }
 
-  async put(name: string, content: AsyncIterable<Uint8Array>, options?: BackupCallOptions): Promise<number> {
+  async put(name: string, content: AsyncIterable<Uint8Array>, options?: PutOptions): Promise<number> {
     const signal = signalOf(options)
-    return upload(this.#client, this.#object(name), content, signal).catch((error) =>
+    return upload(this.#client, this.#object(name), content, signal, options?.onChunkDone).catch((error) =>
       this.#fail('writing', error, signal),
     )
   }

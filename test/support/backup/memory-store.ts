@@ -3,9 +3,9 @@
 import { CacheError, throwIfAborted } from '../../../src/kernel/errors.ts'
 import { checkObjectName } from '../../../src/kernel/storage/object-name.ts'
 import type {
-  BackupCallOptions,
   BackupRange,
   BackupStore,
+  PutOptions,
   StoredObject,
 } from '../../../src/snapshot/backup-store.ts'
 
@@ -18,17 +18,15 @@ export class MemoryStore implements BackupStore {
   /** The delay that every successful operation waits for. */
   delay: () => Promise<void> = () => Promise.resolve()
 
-  async put(
-    name: string,
-    content: AsyncIterable<Uint8Array>,
-    options: BackupCallOptions = {},
-  ): Promise<number> {
+  async put(name: string, content: AsyncIterable<Uint8Array>, options: PutOptions = {}): Promise<number> {
     checkObjectName(name)
     const parts: Uint8Array[] = []
     for await (const piece of content) {
       throwIfAborted(options.signal)
       await this.#step('put', name)
       parts.push(Uint8Array.from(piece))
+      // Overwrite the chunk, so that a writer that still needed it produces a damaged object.
+      options.onChunkDone?.(piece.fill(0xee))
     }
     await this.#step('put', name)
     throwIfAborted(options.signal)

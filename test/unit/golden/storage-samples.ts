@@ -9,6 +9,7 @@ import {
   type PartRecord,
   writeDescribed,
 } from '../../../src/backup/backup-manifest.ts'
+import { ChunkPool } from '../../../src/backup/chunk-pool.ts'
 import { writePart } from '../../../src/backup/part-writer.ts'
 import { type Engine, EntryDraft, Freshness, HASH_END } from '../../../src/engine/engine.ts'
 import type { RegionId } from '../../../src/kernel/ids.ts'
@@ -257,6 +258,7 @@ export async function backupSamples(): Promise<Sample[]> {
       node: 'node-a',
       source: sourceOf(filledEngine()),
       store,
+      chunks: new ChunkPool(),
       compression: noCompression,
       pace: new Pace(new WorkScheduler(clock, time)),
       clock,

@@ -29,13 +29,14 @@ export async function upload(
   object: { readonly Bucket: string; readonly Key: string },
   content: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
+  onCopied?: (chunk: Uint8Array) => void,
 ): Promise<number> {
   // The first failure aborts this controller, which cancels all other requests. The error becomes the signal's
   // `reason`.
   const failure = new AbortController()
   const abortSignal = AbortSignal.any([signal, failure.signal])
   const buffers: Buffer[] = []
-  const parts = partsOf(content, abortSignal, buffers)
+  const parts = partsOf(content, abortSignal, buffers, onCopied)
   const uploads: Promise<CompletedPart>[] = []
   let UploadId: string | undefined
   let bytes = 0
@@ -110,11 +111,13 @@ async function* partsOf(
   content: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
   buffers: Buffer[],
+  onCopied: ((chunk: Uint8Array) => void) | undefined,
 ): AsyncGenerator<Buffer, Buffer> {
   let part = newPartBuffer()
   buffers.push(part)
   let filled = 0
-  for await (let piece of content) {
+  for await (const chunk of content) {
+    let piece = chunk
     signal.throwIfAborted()
     noteAllocated(piece.length)
     while (filled + piece.length > PART_BYTES) {
@@ -127,6 +130,7 @@ async function* partsOf(
     }
     part.set(piece, filled)
     filled += piece.length
+    onCopied?.(chunk)
   }
   return part.subarray(0, filled)
 }
