@@ -48,7 +48,7 @@ const PART_BYTES = 64 * 1024 * 1024
 const PARTITIONS_MAX = 65_536
 const LEASE_MS = 20_000
 /** A backup gets a smaller share than other work, because storing the data takes further CPU time outside its slices. */
-const BACKUP_URGENCY = 0.25
+const BACKUP_URGENCY = 0.2
 
 interface Task {
   readonly id: string
