@@ -83,6 +83,7 @@ export class Relays {
       target: () => this.#targetOf(link),
       isAdvertised: () => !links.seedAddresses.includes(link.address) && this.#entrances().length > 0,
       entrance: () => (this.#hasRelayed || link.incarnation === '' ? this.#entrance() : undefined),
+      entranceAt: (address) => this.#asEntrance(this.#givenLinks().find((one) => one.address === address)),
       handshakeMsOf: (relay) =>
         links.all.find(({ address }) => address === relay)?.operations.route.handshakeMs ?? 0,
       onRelayed: () => {
@@ -140,16 +141,26 @@ export class Relays {
     const advertised = new Set(this.#options.topology().nodes.map(({ address }) => address))
     const isInside = ({ address, connectedNodeId, operations }: NodeLink): boolean =>
       advertised.has(address) && connectedNodeId !== undefined && operations.route.relayAddress === undefined
-    if (!this.isEnabled || all.some(isInside)) return []
+    return !this.isEnabled || all.some(isInside) ? [] : this.#givenLinks()
+  }
+
+  /** Returns the links that offer tunnels at an address that no node advertises. */
+  #givenLinks(): NodeLink[] {
+    const advertised = new Set(this.#options.topology().nodes.map(({ address }) => address))
+    const { all } = this.#options.links
     return all.filter((link) => !advertised.has(link.address) && link.protocolVersion >= RELAY_VERSION)
   }
 
   #entrance(): Entrance | undefined {
     const { credentials, random } = this.#options
-    const token = credentials.current
-    if (typeof token !== 'string') return undefined
+    if (typeof credentials.current !== 'string') return undefined
     const given = this.#entrances()
-    const link = given[given.length > 1 ? random.uint32() % given.length : 0]
+    return this.#asEntrance(given[given.length > 1 ? random.uint32() % given.length : 0])
+  }
+
+  #asEntrance(link: NodeLink | undefined): Entrance | undefined {
+    const token = this.#options.credentials.current
+    if (typeof token !== 'string') return undefined
     return (
       link && {
         address: link.address,

@@ -19,7 +19,7 @@ export interface RelayChoice {
   readonly count: number
 }
 
-/** A given address through which a client that reaches no advertised address can open tunnels (tunnel-search.ts). */
+/** A given address that no node advertises, and through which the client can open tunnels (tunnel-search.ts). */
 export interface Entrance {
   readonly address: string
   readonly token: string
@@ -32,8 +32,10 @@ export interface Entrance {
 export interface RouteContext {
   /** Whether the client knows the connection's address only from the topology, and may be outside its network. */
   isAdvertised(): boolean
-  /** Returns one of the client's entrances, if it has any. */
+  /** Returns one of the client's entrances, unless it reaches an advertised address. */
   entrance(): Entrance | undefined
+  /** Returns the entrance with this address, if it is one. */
+  entranceAt(address: string | undefined): Entrance | undefined
   /** How long the client's connection to this relay took to open. */
   handshakeMsOf(relayAddress: string): number
   /** A stream through a relay is ready. */

@@ -337,7 +337,11 @@ export class Route {
   }
 
   #searchTunnel(trouble: Trouble): void {
-    const [target, entrance] = [this.#context.target(), this.#context.entrance()]
+    const target = this.#context.target()
+    // A tunnel through a load balancer need not lead to the node that has answered, but perhaps to an unreachable one.
+    const entrance =
+      this.#context.entrance() ??
+      (this.#isTunnelling ? this.#context.entranceAt(this.relayAddress) : undefined)
     if (target === undefined || entrance === undefined || trouble.isFinal || this.#isAnswered) return
     // A tunnel that the search has found only waits for its WELCOME.
     if (this.#isTunnelling && this.#attempt?.dialledMs !== undefined) return

@@ -1,6 +1,6 @@
 /**
  * Looks for a tunnel to one node through an *entrance*: a given address, such as that of a load balancer, which is the
- * client's only way into the cluster.
+ * client's only way into the cluster, or which it has chosen as its relay.
  *
  * Each connection to an entrance may lead to another node, or to one that has just stopped and gives no answer. What
  * the node on an open stream says thus proves nothing about the next connection. So the search opens connections, without

@@ -22,7 +22,7 @@ async function start(balancing?: BalancerSettings) {
     if (host.startsWith('node')) return address
     dialled.push(address)
     if (address === ENTRANCE) return balancer ? balancer.choose(host) : nodes[0].address
-    return host === 'inside' ? address : undefined
+    return host.startsWith('inside') ? address : undefined
   }
   const clients: Cache[] = []
   const errors: string[] = []
@@ -129,6 +129,27 @@ describe('behind a load balancer', () => {
       approves.mockRestore()
       errors.length = 0
       await work(2000)
+      expect(errors).toEqual([])
+    },
+  )
+
+  it.for([1, 2])(
+    'a client that is cut off from %i of the nodes fails no call, although its tunnels may lead to them',
+    async (count) => {
+      const { cluster, nodes, errors, connect, work } = await start({
+        chooses: 'in turn',
+        noticeMs: 1000,
+        redispatches: false,
+      })
+      // The balancer only translates the address, as a Kubernetes service does, so a cut also stops its connections.
+      for (let i = 0; i < 12; i++) await connect(`inside-${i}`)
+      await work(2000)
+      for (let i = 0; i < 12; i++)
+        for (const { nodeId } of [...nodes, ...nodes].slice((i >> 2) + 1).slice(0, count)) {
+          cluster.network.cut(`inside-${i}`, nodeId)
+          cluster.network.cut(nodeId, `inside-${i}`)
+        }
+      await work(10_000)
       expect(errors).toEqual([])
     },
   )
