@@ -379,9 +379,13 @@ export class RequestRunner implements SessionHandlers {
 
   #isBlocked(): boolean {
     const { options } = this.#ports
+    if (this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes) {
+      // The credit may be less than the stream can buffer, and then no call of `drained` would follow by itself.
+      this.#stream.awaitDrain()
+      return true
+    }
     return (
       this.#results.waitingCount + this.#uploadedWrites.waitingCount >= options.operationsMax ||
-      this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes ||
       (this.#countUnsent() > 0 && this.#isNodeCongested)
     )
   }
@@ -393,12 +397,12 @@ export class RequestRunner implements SessionHandlers {
   /** Updates and returns this stream's part of the node's unsent bytes. A few bytes count as none. */
   #countUnsent(): number {
     const stream = this.#stream
-    const queuedBytes = stream.awaitDrain === undefined ? 0 : stream.queuedBytes
+    const queuedBytes = stream.isNetwork === true ? stream.queuedBytes : 0
     const waitingBytes = this.#isClosed ? 0 : queuedBytes + this.#results.heldValueBytes
     const bytes = waitingBytes > CONGESTED_CREDIT_BYTES ? waitingBytes : 0
     this.#ports.sends.unsentBytes += bytes - this.#unsentBytes
     this.#unsentBytes = bytes
-    if (bytes > 0) stream.awaitDrain?.()
+    if (bytes > 0 && stream.isNetwork === true) stream.awaitDrain()
     return bytes
   }
 

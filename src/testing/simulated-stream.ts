@@ -77,6 +77,10 @@ export class End implements FrameStream {
     return mayGoOn
   }
 
+  awaitDrain(): void {
+    if (this.queuedBytes > 0) this.#full = true
+  }
+
   checkAlive(answered: () => void): void {
     this.#pipe?.signal(() => this.#incoming?.signal(answered))
   }

@@ -90,6 +90,10 @@ class TunnelledStream implements FrameStream, FrameHandler {
     return mayGoOn
   }
 
+  awaitDrain(): void {
+    this.tunnel?.awaitDrain()
+  }
+
   checkAlive(answered: () => void): void {
     this.#onAlive = answered
     this.sendChunk(Kind.ping)

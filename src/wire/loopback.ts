@@ -130,6 +130,10 @@ class LoopbackEnd implements FrameStream {
     return mayGoOn
   }
 
+  awaitDrain(): void {
+    if (this.peer !== undefined && this.queuedBytes > 0) this.peer.#owesDrained = true
+  }
+
   pause(): void {
     this.#paused = true
   }

@@ -50,7 +50,9 @@ export interface FrameStream {
   /** Bytes queued here and not yet passed to the network. */
   readonly queuedBytes: number
   /** Requests a call of `drained` once the queued bytes have been written, even if `send` has not returned false. */
-  awaitDrain?(): void
+  awaitDrain(): void
+  /** Whether the queued bytes wait for a real network. Only those count towards the limits of a node or a tunnel. */
+  readonly isNetwork?: boolean
   /**
    * Stops delivering frames; flow control slows down the sender.
    * @param isBrief whether the caller will soon call `pause` or `resume` again, whatever the peer does. The transport may

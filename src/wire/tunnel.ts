@@ -141,7 +141,7 @@ export function sendTunnelData(stream: FrameStream, writer: ByteWriter, bytes: U
     writer.raw(bytes.subarray(at, at + TUNNEL_CHUNK_BYTES))
     hasRoom = sendFrame(stream, writer)
   }
-  if (stream.awaitDrain === undefined || stream.queuedBytes <= QUEUE_BYTES_MAX) return hasRoom
+  if (stream.isNetwork !== true || stream.queuedBytes <= QUEUE_BYTES_MAX) return hasRoom
   stream.awaitDrain()
   return false
 }

@@ -122,6 +122,16 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(violations).toBe(0)
     })
 
+    it('calls drained below the high-water mark if it is asked to', async () => {
+      const { near, far } = await connect()
+      far.stream.pause()
+      for (let sent = 0; near.stream.queuedBytes === 0; sent++) near.stream.send(frame(6000, sent))
+      near.stream.awaitDrain()
+      far.stream.resume()
+      await net.until(() => near.drains > 0)
+      expect(near.ends).toEqual([])
+    })
+
     it('returns false from send above the high-water mark, and calls drained once the buffer has emptied', async () => {
       const { near, far } = await connect()
       far.stream.pause()

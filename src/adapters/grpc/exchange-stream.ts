@@ -35,6 +35,7 @@ type State = 'connecting' | 'open' | 'closing' | 'aborted' | 'closed'
 
 export abstract class ExchangeStream extends MessageReader implements FrameStream, CarrierEvents {
   readonly copies = true
+  readonly isNetwork = true
   protected state: State
   protected handler: FrameHandler | undefined
   /** Whether data has arrived since the keepalive check last reset this flag. */

@@ -36,6 +36,8 @@ class LateStream implements FrameStream {
     return (this.#stream as FrameStream).sendParts(...parts)
   }
 
+  awaitDrain(): void {}
+
   pause(): void {
     this.#stream?.pause()
   }

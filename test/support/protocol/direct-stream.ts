@@ -47,6 +47,8 @@ export class DirectStream implements FrameStream {
     return mayGoOn
   }
 
+  awaitDrain(): void {}
+
   pause(): void {
     this.paused = true
   }

@@ -16,6 +16,7 @@ function slowTunnel(onSend = () => {}) {
   const tunnel = {
     copies: true,
     queuedBytes: 0,
+    isNetwork: true,
     awaitDrain() {},
     close() {},
     send(message: Uint8Array) {
