@@ -66,7 +66,13 @@ export class WholeData {
     })
     const [problem] = await this.#waitUntilIdle()
     if (problem !== undefined) throw new Error(`no rest after the cold entries were written: ${problem}`)
-    this.#outcomes = this.#replicas().map(([primary], partition) => outcomesOf(primary, partition))
+    // A partition that has just moved may still have results that the client has confirmed to its previous primary.
+    const sessions = this.#planes().flatMap(({ replicator }) => [...replicator.operations.all()])
+    const isConfirmed = (low: number, counter: number): boolean =>
+      sessions.some((session) => session.low === low && counter < session.watermark)
+    this.#outcomes = this.#replicas().map(([primary], partition) =>
+      outcomesOf(primary, partition, isConfirmed),
+    )
   }
 
   /** Changes some entries every `everyMs` for as long as `goesOn` returns true. */
@@ -165,9 +171,16 @@ function nameOf({ topology, replicator }: DataPlane): string | undefined {
   return topology.nodes[replicator.self]?.nodeId
 }
 
-function outcomesOf(plane: DataPlane | undefined, partition: number): string[] {
+function outcomesOf(
+  plane: DataPlane | undefined,
+  partition: number,
+  isLeftOut?: (low: number, counter: number) => boolean,
+): string[] {
   return [...(plane?.replicator.operations.all() ?? [])].flatMap((session) =>
-    session.outcomesOf(partition).map(({ counter, sequence }) => `${session.low}/${counter}@${sequence}`),
+    session
+      .outcomesOf(partition)
+      .filter(({ counter }) => isLeftOut?.(session.low, counter) !== true)
+      .map(({ counter, sequence }) => `${session.low}/${counter}@${sequence}`),
   )
 }
 
