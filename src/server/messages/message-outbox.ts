@@ -48,6 +48,19 @@ interface QueueEntry {
   readonly large?: LargeMessage | undefined
 }
 
+const copies = new WeakMap<Uint8Array, Uint8Array>()
+
+/**
+ * Copies a message that shares its buffer with others, so that the buffer can be freed. All subscribers get the same
+ * copy, because one for each could take more memory in a burst than a full node has left.
+ */
+function forLongWait(message: Uint8Array): Uint8Array {
+  if (message.length === message.buffer.byteLength) return message
+  const copy = copies.get(message) ?? message.slice()
+  copies.set(message, copy)
+  return copy
+}
+
 export class MessageOutbox {
   readonly host: string
   readonly #stream: FrameStream
@@ -95,8 +108,12 @@ export class MessageOutbox {
       return
     }
     if (subscription.lost > 0) this.#reportLoss(subscription)
-    // A message shares its buffer with others. Copy it if it may wait long, so that the buffer can be freed.
-    this.#queue.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0, large })
+    this.#queue.push({
+      subscription,
+      message: this.#isBlocked ? forLongWait(message) : message,
+      lost: 0,
+      large,
+    })
     large?.retain()
     this.#addHeldBytes(bytes)
     this.#flushSoon()

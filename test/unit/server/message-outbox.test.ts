@@ -1,6 +1,6 @@
 /** Tests how a node queues published messages for slow clients, and how that affects other clients. */
 
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { MessageOutbox, type StreamSubscription } from '../../../src/server/messages/message-outbox.ts'
 import { openFrame } from '../../../src/wire/frames.ts'
@@ -60,6 +60,23 @@ it('a message that is queued for a slow client is copied out of its original buf
   buffer.fill(2)
   client.outbox.drained()
   expect([...(client.sent[1]?.subarray(-2) ?? [])]).toEqual([1, 1])
+})
+
+it.for([
+  ['has its own buffer is not copied', new Uint8Array(60_000), 0],
+  ['shares its buffer is copied once', new Uint8Array(60_000).subarray(0, 2000), 1],
+] as const)('for many slow clients, a message that %s', ([, message, copies]) => {
+  const room = { bytesMax: 1_000_000, heldBytes: 0 }
+  const slice = vi.spyOn(message, 'slice')
+  for (let n = 0; n < 12; n++) {
+    const client = new Client()
+    client.isSlow = true
+    client.outbox.add(client.subscription, MESSAGE, room)
+    client.endTurn()
+    client.outbox.add(client.subscription, message, room)
+    expect(client.subscription.lost).toBe(0)
+  }
+  expect(slice).toHaveBeenCalledTimes(copies)
 })
 
 it('a client is notified of a lost message, even if no further message is published', () => {
