@@ -9,6 +9,7 @@ interface Bench {
 
 const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   advise: () => import('./advise.ts'),
+  costs: () => import('./costs.ts'),
   engine: () => import('./engine.ts'),
   failover: () => import('./failover.ts'),
   full: () => import('./full.ts'),

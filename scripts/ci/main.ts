@@ -58,6 +58,7 @@ async function runSuite(steps: Steps, suite: Suite): Promise<void> {
       await steps.quickTests(`npm test on Node.js ${OLDEST_NODE}`, 'fast', folder.trim())
       await steps.quickTests(`slow tests on Node.js ${OLDEST_NODE}`, 'slow', folder.trim())
     }
+    await steps.command('the table of costs', npmRun('bench', 'costs'))
   }
   const files = findTests(root).files.filter((file) => suitesOf(file, KNOWN).includes(suite))
   if (files.length > 0) await steps.fullTests(`${suite.name}: tests`, files)

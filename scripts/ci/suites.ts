@@ -41,12 +41,12 @@ const testsIn = (folder: string, names: string): string[] =>
   below(folder, names).map((path) => `${path}.test.ts`)
 
 /**
- * The suite that runs on every commit, after `npm run check`, `npm test` and the slow tests. The `minutes` include the
- * time of those three steps.
+ * The suite that runs on every commit, after `npm run check`, `npm test`, the slow tests and the table of costs. The
+ * `minutes` include the time of those four steps.
  */
 export const CORE: Suite = {
   name: 'core',
-  minutes: 19,
+  minutes: 21,
   files: [
     ...below('test', 'contract/ acceptance/ unit/adapters/ unit/repository/ cluster/repository/'),
     ...below('test/simulation', 'rules/broken-rules.test.ts'),

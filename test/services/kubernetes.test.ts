@@ -8,12 +8,12 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
+import { RELEASES } from '../harness/earlier-release.ts'
 import { THIS_BUILD } from '../harness/processes.ts'
 import { hasPodman } from '../support/image/podman.ts'
 import { Application, restrictedPod } from '../support/kubernetes/application.ts'
 import { type ApiObject, hasKubernetes, Kubernetes } from '../support/kubernetes/cluster.ts'
 import { imageOf, REPOSITORY } from '../support/kubernetes/images.ts'
-import { RELEASES } from '../support/processes/earlier-release.ts'
 
 const GUIDE = readFileSync(join(THIS_BUILD, 'docs/guide/kubernetes.md'), 'utf8')
 const BLOCKS = [...GUIDE.matchAll(/```\w+\n([^`]+)```/g)].map(([, block = '']) => block)

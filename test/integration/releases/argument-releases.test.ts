@@ -8,13 +8,13 @@ import { pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
+import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
 import {
   mistakesOf,
   type Outcome,
   subjectOf,
   validArgumentsOf,
 } from '../../support/clients/mistaken-calls.ts'
-import { buildRelease, hasCommit, RELEASES } from '../../support/processes/earlier-release.ts'
 
 /** These methods are right if they return the right value, even if they cache nothing. */
 const LOADS = /^(getOrSet|getOrSetMany|wrap)$/

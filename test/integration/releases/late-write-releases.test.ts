@@ -4,9 +4,9 @@ import { once } from 'node:events'
 import { createServer, connect as dial, type Socket } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
+import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
 import { startNodeProcesses } from '../../harness/node-processes.ts'
 import { primaryOf } from '../../harness/primary-of.ts'
-import { buildRelease, hasCommit, RELEASES } from '../../support/processes/earlier-release.ts'
 import { PATIENT, until } from '../../support/runner/patience.ts'
 
 const FIRST_PORT = 26_160

@@ -5,7 +5,7 @@ import * as ownClient from '../../../src/client/cache-client.ts'
 import * as ownOptions from '../../../src/client/options/client-options.ts'
 import * as ownCluster from '../../../src/testing/test-cluster.ts'
 import { fromDist } from '../../harness/dist.ts'
-import { buildRelease, hasCommit, RELEASES } from '../../support/processes/earlier-release.ts'
+import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
 
 const earlier = <T>(module: string): Promise<T> => fromDist<T>(buildRelease(RELEASES.atLevel8), module)
 

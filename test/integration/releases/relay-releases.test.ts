@@ -3,10 +3,10 @@
 import { expect, it } from 'vitest'
 import { connectAdmin } from '../../../src/admin/connect.ts'
 import { connect } from '../../../src/client/connect.ts'
+import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
 import { HiddenNodes } from '../../harness/network/hidden-nodes.ts'
 import { serving } from '../../harness/node-processes.ts'
 import { primaryOf } from '../../harness/primary-of.ts'
-import { buildRelease, hasCommit, RELEASES } from '../../support/processes/earlier-release.ts'
 import { PATIENT, PATIENT_REPLICATION } from '../../support/runner/patience.ts'
 
 const KEYS = Array.from({ length: 48 }, (_, i) => `k${i}`)

@@ -6,7 +6,7 @@
  * needed if a release has other dependencies than this checkout.
  */
 
-import { buildRelease, hasCommit, isBuilt, RELEASES } from './earlier-release.ts'
+import { buildRelease, hasCommit, isBuilt, RELEASES } from '../../harness/earlier-release.ts'
 
 for (const commit of Object.values(RELEASES)) {
   if (isBuilt(commit)) continue

@@ -41,7 +41,7 @@ interface LockedPackage {
   readonly dev?: boolean
 }
 
-const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
+const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const BUILDS = join(ROOT, '.ringcache', 'releases')
 const COMPILER = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc')
 /**
@@ -56,16 +56,16 @@ export function hasCommit(commit: Release): boolean {
   return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
 }
 
-export function isBuilt(commit: Release): boolean {
+export function isBuilt(commit: string): boolean {
   return existsSync(join(BUILDS, commit))
 }
 
 /**
- * Builds the release unless it is already built. Several processes may build at once: each uses its own temporary
+ * Builds a release or any other commit, unless it is built. Several processes may build at once: each uses its own temporary
  * folder, and the first finished build becomes the release.
  * @returns the folder of the checkout, with its `dist`.
  */
-export function buildRelease(commit: Release): string {
+export function buildRelease(commit: string): string {
   const folder = join(BUILDS, commit)
   if (isBuilt(commit)) return folder
   mkdirSync(BUILDS, { recursive: true })
@@ -85,7 +85,7 @@ export function buildRelease(commit: Release): string {
  * Builds only the ECMAScript modules of a release. Development dependencies are resolved from this checkout, which is
  * an ancestor of `folder`.
  */
-function buildIn(folder: string, commit: Release): void {
+function buildIn(folder: string, commit: string): void {
   const archive = join(folder, 'files.tar')
   run('git', ['archive', '--format=tar', '-o', archive, commit], ROOT)
   run('tar', ['-xf', 'files.tar'], folder)
