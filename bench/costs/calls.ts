@@ -59,6 +59,11 @@ function writingAndReading(value: unknown, more: Omit<Work, 'run'>, count: numbe
 
 export const CALL_SCENARIOS: Readonly<Record<string, Work>> = {
   get: repeated((cache, n) => cache.get(anyKey(n)), {}, 4 * CALLS),
+  'get of older entries': repeated(
+    (cache, n) => cache.get(anyKey(n)),
+    { prepare: ({ wait }) => wait(2000) },
+    4 * CALLS,
+  ),
   'get that misses': repeated((cache, n) => cache.get(`absent:${n}`)),
   'linearizable get': repeated((cache, n) => cache.get(anyKey(n), { read: 'linearizable' })),
   'getEntry, has and ttl': repeated((cache, n) =>

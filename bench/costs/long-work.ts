@@ -1,6 +1,6 @@
 /** The scenarios of the table of costs in which nodes work for a while without a call, or for a single call. */
 
-import type { TestNode } from '../../src/testing/index.ts'
+import type { TestNode, TestRegion } from '../../src/testing/index.ts'
 import { anyKey, inBatches, inTurn, keysOf, times, type Work, type World, write } from './scenario.ts'
 
 const ENTRIES = 3000
@@ -123,28 +123,38 @@ export const LONG_WORK_SCENARIOS: Readonly<Record<string, Work>> = Object.fromEn
   Object.entries(WORK).map(([name, work]) => [name, { entries: ENTRIES, ...work }]),
 )
 
-const BUDGET_ENTRIES = 12_000
+const READ_ENTRIES = 8000
 
-/** These scenarios have a region whose own budget is the limit. */
-export const BUDGET_SCENARIOS: Readonly<Record<string, Work>> = Object.fromEntries(
-  (['lru', 'fifo', 's3-fifo', 'w-tinylfu'] as const).flatMap((policy) => {
-    const nearlyFull = { entries: BUDGET_ENTRIES, region: { policy, maxEntries: 1.1 * BUDGET_ENTRIES } }
-    const reads: Work = {
-      ...nearlyFull,
-      run: ({ cache, wait }) =>
-        inTurn(240, (n) =>
-          Promise.all([cache.mget(times(100, (at) => anyKey(100 * n + at, BUDGET_ENTRIES))), wait(5)]),
-        ),
-    }
-    const loads: Work = {
-      entries: 1000,
-      region: { policy, maxEntries: 1000 },
-      // Keys with low numbers are the most popular.
-      run: ({ cache, load }) => inTurn(2000, (n) => cache.getOrSet(anyKey(n, 1 + ((n * n) % 4001)), load)),
-    }
-    return [
-      [`even reads of a nearly full ${policy} region`, reads],
-      [`loads into a full ${policy} region`, loads],
-    ]
-  }),
-)
+/** Returns work that reads all entries evenly, at 20,000 reads a second on one node, after it has done so for a while. */
+function readingEvenly(region: NonNullable<Work['region']>): Work {
+  const read = ({ cache, wait }: World, from: number, count: number): Promise<void> =>
+    inTurn(count, (n) =>
+      Promise.all([cache.mget(times(100, (at) => anyKey(100 * (from + n) + at, READ_ENTRIES))), wait(5)]),
+    )
+  return {
+    entries: READ_ENTRIES,
+    region,
+    node: { partitionCount: 1 },
+    prepare: (world) => read(world, 0, 240),
+    run: (world) => read(world, 240, 80),
+  }
+}
+
+function loadingInto(policy: NonNullable<TestRegion['policy']>): Work {
+  return {
+    entries: 1000,
+    region: { policy, maxEntries: 1000 },
+    // Keys with low numbers are the most popular.
+    run: ({ cache, load }) => inTurn(2000, (n) => cache.getOrSet(anyKey(n, 1 + ((n * n) % 4001)), load)),
+  }
+}
+
+/** These scenarios show what the order of eviction costs, and what it gains. */
+export const EVICTION_SCENARIOS: Readonly<Record<string, Work>> = {
+  'even reads of a roomy region': readingEvenly({}),
+  'even reads of a nearly full region': readingEvenly({ maxEntries: 1.1 * READ_ENTRIES }),
+  'loads into a full lru region': loadingInto('lru'),
+  'loads into a full fifo region': loadingInto('fifo'),
+  'loads into a full s3-fifo region': loadingInto('s3-fifo'),
+  'loads into a full w-tinylfu region': loadingInto('w-tinylfu'),
+}

@@ -1,7 +1,7 @@
 /** Lists the scenarios of the table of costs: each kind of work under each of its conditions. */
 
 import { CALL_SCENARIOS } from './calls.ts'
-import { BUDGET_SCENARIOS, LONG_WORK_SCENARIOS } from './long-work.ts'
+import { EVICTION_SCENARIOS, LONG_WORK_SCENARIOS } from './long-work.ts'
 import type { Conditions, Scenario, Work } from './scenario.ts'
 
 function combine(
@@ -26,5 +26,5 @@ export const SCENARIOS: ReadonlyMap<string, Scenario> = new Map([
     ', light traffic': { hasLightTraffic: true },
     ', full nodes': { isFull: true },
   }),
-  ...Object.entries(BUDGET_SCENARIOS),
+  ...Object.entries(EVICTION_SCENARIOS),
 ])

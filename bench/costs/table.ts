@@ -71,7 +71,7 @@ export function describeChange({ scenario, column, before, after }: Change): str
   return `${scenario}: ${TITLES[column]} ${before} -> ${after}${percent}`
 }
 
-/** Returns a line for each of the functions whose calls grew most. A function that only moved to another file is left out. */
+/** Returns a line for each of the functions whose calls grew most. A file may have moved to another folder. */
 export function describeGrowth(before: FunctionCalls, after: FunctionCalls): string[] {
   const withoutFolders = (name: string): string => name.replace(/\(.*\//, '(')
   const earlier = new Map<string, number>()

@@ -46,7 +46,7 @@ const testsIn = (folder: string, names: string): string[] =>
  */
 export const CORE: Suite = {
   name: 'core',
-  minutes: 21,
+  minutes: 19,
   files: [
     ...below('test', 'contract/ acceptance/ unit/adapters/ unit/repository/ cluster/repository/'),
     ...below('test/simulation', 'rules/broken-rules.test.ts'),

@@ -474,11 +474,11 @@ export class Engine extends EntryReader {
 
   /**
    * Collects the next batch of a partition's entries, for a scan in the order of key hashes. `into` receives the
-   * entries from `hash` to the end of one index page.
+   * entries from `hash` to the end of one index page, or to `endHash` if that comes first.
    * @returns the hash at which the scan continues, or 2^32 after the last page
    */
-  collectFrom(partition: number, hash: number, into: EntryIndex[]): number {
-    return this.index.collectFrom(this.catalog.partition(partition).directory, hash, into)
+  collectFrom(partition: number, hash: number, into: EntryIndex[], endHash?: number): number {
+    return this.index.collectFrom(this.catalog.partition(partition).directory, hash, into, endHash)
   }
 
   /** Returns the partition's entries whose keys have exactly this hash. */

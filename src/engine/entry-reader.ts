@@ -13,6 +13,7 @@ import type { LargeValue, LargeValues } from './large-value.ts'
 import type { MemoryLog } from './memory-log.ts'
 import type { Partition } from './partition.ts'
 import {
+  createdAtOf,
   FLAG_LARGE,
   graceOf,
   KEY_MASK,
@@ -20,15 +21,12 @@ import {
   keyStart,
   largeIndexOf,
   RECORD_CODEC,
-  RECORD_CREATED,
   RECORD_EPOCH,
-  RECORD_HIGHS,
   RECORD_LENGTHS,
   RECORD_SLOTS,
   recordWords,
   sameBytes,
   sequenceOf,
-  TWO_32,
   tagCountOf,
   tagsStart,
   VALUE_MASK,
@@ -207,7 +205,8 @@ export class EntryReader {
   }
 
   createdAtMs(e: EntryIndex): number {
-    return this.log.field(e, RECORD_CREATED) + (this.log.field(e, RECORD_HIGHS) >>> 16) * TWO_32
+    const location = this.table.location(e)
+    return createdAtOf(this.log.wordsAt(location), this.log.wordOf(location))
   }
 
   /**

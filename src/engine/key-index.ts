@@ -236,10 +236,11 @@ export class KeyIndex {
   }
 
   /**
-   * Appends to `into` the entries from `hash` to the end of the index page that covers `hash`.
-   * @returns the first hash after the page, or 2^32 after the last page
+   * Appends to `into` the entries from `hash` to the end of the index page that covers `hash`, or to `endHash` if
+   * that comes first.
+   * @returns the first hash after those entries, or 2^32 after the last page
    */
-  collectFrom(directory: Directory, hash: number, into: EntryIndex[]): number {
+  collectFrom(directory: Directory, hash: number, into: EntryIndex[], endHash: number = HASH_END): number {
     const { depth } = directory
     const at = depth === 0 ? 0 : hash >>> (32 - depth)
     const page = directory.pages[at] as number
@@ -248,13 +249,14 @@ export class KeyIndex {
     let kept = first
     for (let i = first; i < into.length; i++) {
       const e = into[i] as EntryIndex
-      if (this.#table.hash(e) >>> 0 >= hash) into[kept++] = e
+      const own = this.#table.hash(e)
+      if (own >= hash && own < endHash) into[kept++] = e
     }
     into.length = kept
     this.#prefetch(into, first)
     let next = at
     while (next < directory.pages.length && directory.pages[next] === page) next++
-    return next * 2 ** (32 - depth)
+    return Math.min(endHash, next * 2 ** (32 - depth))
   }
 
   /** Returns the entries whose keys have exactly this hash. */

@@ -75,6 +75,10 @@ export function sequenceOf(words: Uint32Array, at: number): number {
   return (words[at + RECORD_SEQUENCE] as number) + ((words[at + RECORD_HIGHS] as number) & 0xffff) * TWO_32
 }
 
+export function createdAtOf(words: Uint32Array, at: number): number {
+  return (words[at + RECORD_CREATED] as number) + ((words[at + RECORD_HIGHS] as number) >>> 16) * TWO_32
+}
+
 export function tagCountOf(words: Uint32Array, at: number): number {
   return ((words[at + RECORD_CODEC] as number) >>> 8) & 0xff
 }

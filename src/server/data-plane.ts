@@ -209,7 +209,7 @@ export class DataPlane {
       self: () => this.#selfIndex,
       calls: ports.calls,
       reaches: (node) => this.replicator.shipping.isAvailable(node),
-      isServing: () => work.isShared,
+      isServing: () => work.hasCalls,
       move: (partition, node) =>
         ports.cluster?.isStopping?.(node) !== true && this.replicator.movePrimary(partition, node),
     })

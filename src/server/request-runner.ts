@@ -83,6 +83,8 @@ export interface PendingWork {
   readonly downloads: number
 }
 
+/** The name of the client in the node's own process through which a restore writes. */
+export const RESTORE_CLIENT = 'restore'
 /** While all streams together have more unsent bytes, each stream may add only about CONGESTED_CREDIT_BYTES. */
 const UNSENT_BYTES_MAX = 4 * 1024 * 1024
 const CONGESTED_CREDIT_BYTES = 16 * 1024
@@ -98,6 +100,8 @@ export class RequestRunner implements SessionHandlers {
   readonly #connection: EstablishedStream
   readonly #stream: FrameStream
   readonly #isBulk: boolean
+  /** Whether long work makes way for the stream's requests. Large values and restores are long work themselves. */
+  readonly #hasCalls: boolean
   readonly #defaultTimeoutMs: number
   /** The client's name, or else its host. */
   readonly #clientName: string
@@ -144,6 +148,7 @@ export class RequestRunner implements SessionHandlers {
     this.#connection = connection
     this.#stream = stream
     this.#isBulk = hello.lane === 'bulk'
+    this.#hasCalls = !this.#isBulk && (stream.isNetwork === true || hello.clientName !== RESTORE_CLIENT)
     this.#defaultTimeoutMs = hello.timeoutMs
     this.#clientName = hello.clientName || host
     this.#access = access
@@ -250,7 +255,7 @@ export class RequestRunner implements SessionHandlers {
         } else this.#requests.push(body, arrivedMs)
         this.runQueue(nowMs)
         this.#requests.leaveSocket()
-        if (!this.#isBulk) this.#ports.work.recordCall(nowMs, nowMs - this.#batchMs > QUIET_MS)
+        if (this.#hasCalls) this.#ports.work.recordCall(nowMs, nowMs - this.#batchMs > QUIET_MS)
         return
       }
       case FrameType.uploadDrop:
@@ -454,6 +459,8 @@ export class RequestRunner implements SessionHandlers {
       if (++this.#uncheckedCount === OPERATIONS_PER_CHECK) {
         this.#uncheckedCount = 0
         this.#slice.check(OPERATIONS_PER_CHECK * OPERATION_MS_MIN)
+        // These operations take about as long as a call that has a frame of its own.
+        if (this.#hasCalls) this.#ports.work.recordCall(this.#ports.clock.monotonicMs(), false)
       }
       const { requestId } = requests
       this.#followedRequests.begin(requestId)

@@ -173,14 +173,9 @@ export class ScanRequests {
     const worstFreshness = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
     const bucketEnd = nextHash - (nextHash % BUCKET_HASHES) + BUCKET_HASHES
     entries.length = 0
-    const indexEnd = engine.collectFrom(op.partition, nextHash, entries)
-    page.nextHash = Math.min(bucketEnd, indexEnd)
+    page.nextHash = engine.collectFrom(op.partition, nextHash, entries, bucketEnd)
     for (const entry of entries) {
-      if (
-        (indexEnd > bucketEnd && engine.hash(entry) >>> 0 >= bucketEnd) ||
-        engine.regionId(entry) !== op.regionId
-      )
-        continue
+      if (engine.regionId(entry) !== op.regionId) continue
       const lengthBeforeKey = keys.length
       keys.varint(engine.keyBytes(entry))
       const start = keys.length

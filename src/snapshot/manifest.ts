@@ -121,8 +121,15 @@ export interface PartitionSummary extends SnapshotPosition {
    * invalidated.
    */
   readonly invalidations?: string
-  /** The number of records with times of last use. They cover all entries, also those in the base snapshots. */
+  /** The number of records with times of last use. They may refer to entries in the base snapshots. */
   readonly useRecords?: number
+  /** The times of last use are saved up to this time on the partition's clock. Version 1.4 leaves it out. */
+  readonly usesUntilMs?: number
+  /**
+   * Set if the records only add to the times of the base snapshot. It counts the times that were added since the last
+   * snapshot that has them all.
+   */
+  readonly addedUses?: number
   /**
    * A flag for each of the partition's 64 hash buckets. It is 1 if this snapshot lists the bucket's live entries, and 0
    * if the bucket is unchanged since the base snapshot.
@@ -186,6 +193,8 @@ const SUMMARY = {
   digest: isListOf(isCount),
   invalidations: isOptional(isText),
   useRecords: isOptional(isCount),
+  usesUntilMs: isOptional(Number.isFinite),
+  addedUses: isOptional(isCount),
   described: isListOf(isCount),
 }
 

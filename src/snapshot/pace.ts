@@ -39,8 +39,8 @@ export class Pace {
   }
 
   /** Whether calls are arriving. */
-  get isShared(): boolean {
-    return this.#work.isShared
+  get hasCalls(): boolean {
+    return this.#work.hasCalls
   }
 
   /** Whether the work has exceeded its limit of bytes per second, and must wait. */

@@ -176,19 +176,28 @@ export class SnapshotChain {
   async *invalidationStamps(): AsyncGenerator<OpenedRecord> {
     const { id, markRecords = 0 } = this.newest
     for (let number = 0; number < markRecords; number++)
-      yield await this.#newestRecord(invalidationStampsKey(id, number), RecordKind.invalidationStamps)
+      yield await this.#record(id, invalidationStampsKey(id, number), RecordKind.invalidationStamps)
   }
 
-  /** Yields the records with a partition's times of last use. @throws CacheError DATA_LOSS */
-  async *uses({ partition, useRecords = 0 }: PartitionSummary): AsyncGenerator<OpenedRecord> {
-    for (let number = 0; number < useRecords; number++)
-      yield await this.#newestRecord(usesKey(this.newest.id, partition, number), RecordKind.uses)
+  /**
+   * Yields the records with a partition's times of last use, newest snapshot first.
+   * @param newest the partition's summary in the newest snapshot
+   * @throws CacheError DATA_LOSS
+   */
+  async *uses(newest: PartitionSummary): AsyncGenerator<OpenedRecord> {
+    const { partition } = newest
+    for (const { id } of this.manifests) {
+      const { useRecords = 0, addedUses } = id === this.newest.id ? newest : await this.summary(id, partition)
+      for (let number = 0; number < useRecords; number++)
+        yield await this.#record(id, usesKey(id, partition, number), RecordKind.uses)
+      if (addedUses === undefined) return
+    }
   }
 
-  async #newestRecord(key: string, kind: RecordKind): Promise<OpenedRecord> {
+  async #record(id: string, key: string, kind: RecordKind): Promise<OpenedRecord> {
     const bytes = await this.#store.get(key)
     if (bytes === undefined) throw damaged(key, 'it is missing')
-    const record = await this.#open(this.newest.id, key, bytes)
+    const record = await this.#open(id, key, bytes)
     if (record.kind !== kind) throw damaged(key, 'it has the wrong record type')
     return record
   }

@@ -16,19 +16,11 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { URGENT } from '../kernel/timing/work-scheduler.ts'
-import { writeUses } from '../kernel/uses.ts'
 import type { Sealer } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import type { Compression } from './compression.ts'
 import { EntryBatch, PIECE_BYTES, piecesOf } from './entry-record.ts'
-import {
-  invalidationStampsKey,
-  manifestKey,
-  partitionKey,
-  partitionRange,
-  recordKey,
-  usesKey,
-} from './layout.ts'
+import { invalidationStampsKey, manifestKey, partitionKey, partitionRange, recordKey } from './layout.ts'
 import type { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
@@ -46,6 +38,7 @@ import {
 import type { Pace } from './pace.ts'
 import { PartitionWalk, sameBuckets } from './partition-walk.ts'
 import { RecordPipe } from './record-pipe.ts'
+import { saveUses } from './saved-uses.ts'
 import type { PartitionLayer, SnapshotChain } from './snapshot-chain.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { chainCrc, RecordKind } from './stored-record.ts'
@@ -220,7 +213,7 @@ export class SnapshotWriter {
           base = undefined
           continue
         }
-        return await this.#finishPartition(partition, seal, terms, walk.described, tally, numbers)
+        return await this.#finishPartition(partition, seal, terms, walk.described, tally, numbers, base)
       } finally {
         walk.stop()
       }
@@ -282,7 +275,7 @@ export class SnapshotWriter {
         }
         walk.stop()
       }
-      const recordBytes = pace.isShared ? SHORT_RECORD_BYTES : RECORD_BYTES
+      const recordBytes = pace.hasCalls ? SHORT_RECORD_BYTES : RECORD_BYTES
       if (seal !== undefined || batch.bytes >= recordBytes || batch.large.length > 0) {
         await this.#emit(partition, batch, tally, numbers)
         if (seal !== undefined) return seal
@@ -385,8 +378,9 @@ export class SnapshotWriter {
     described: readonly number[],
     tally: Tally,
     numbers: Numbers,
+    base: PartitionBase | undefined,
   ): Promise<string | undefined> {
-    const { pace, id } = this.#options
+    const { pace, id, source } = this.#options
     const termsFrom = numbers.next
     const digest = new Uint32Array(DIGEST_BUCKETS * 2)
     for (const raw of terms.sections(digest)) {
@@ -403,7 +397,8 @@ export class SnapshotWriter {
     const same = sameBuckets(digest, seal.digest)
     if (described.some((walked, bucket) => walked === 1 && same[bucket] !== 1))
       return 'the entries read do not match its digest; please report this'
-    const useRecords = await this.#writeUses(partition, tally)
+    const target = { id, partition, pipe: this.#pipe, pace, sizes: tally }
+    const uses = source.savesUses ? await saveUses(source.engine, base?.layers[0]?.summary, target) : {}
     const { next: records, writtenEntries } = numbers
     const summary = (): PartitionSummary => ({
       partition,
@@ -417,7 +412,7 @@ export class SnapshotWriter {
       crc: tally.crc,
       digest: [...seal.digest],
       ...(seal.invalidations === undefined ? {} : { invalidations: seal.invalidations }),
-      ...(useRecords === 0 ? {} : { useRecords }),
+      ...uses,
       described,
     })
     await this.#pipe.add({
@@ -430,39 +425,8 @@ export class SnapshotWriter {
     })
     this.#entries += seal.entries
     this.#writtenEntries += writtenEntries
-    this.#records += records + useRecords + 1
+    this.#records += records + (uses.useRecords ?? 0) + 1
     return undefined
-  }
-
-  /** Writes the times of last use. They are hints, and need not match one moment. @returns the number of records */
-  async #writeUses(partition: number, tally: Tally): Promise<number> {
-    const { source, pace, id } = this.#options
-    if (source.savesUses !== true) return 0
-    const w = new ByteWriter()
-    let records = 0
-    const emit = (): Promise<void> => {
-      const raw = w.toBytes()
-      w.clear()
-      pace.moved(raw.length)
-      const framed = (_: number, storedBytes: number): void => {
-        tally.rawBytes += raw.length
-        tally.storedBytes += storedBytes
-      }
-      return this.#pipe.add({
-        key: usesKey(id, partition, records++),
-        kind: RecordKind.uses,
-        raw,
-        dense: true,
-        framed,
-      })
-    }
-    for (const uses of source.engine.uses.list(partition)) {
-      if (uses.hashes.length > 0) writeUses(w, uses)
-      if (w.length >= SHORT_RECORD_BYTES) await emit()
-      if (pace.over) await pace.turn()
-    }
-    if (w.length > 0) await emit()
-    return records
   }
 
   /** Returns the lowest snapshot format that can represent the written data. */

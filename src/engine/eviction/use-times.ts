@@ -5,7 +5,9 @@
  * Invariants:
  * - An entry's time is never before its write, and only a write can lower it.
  * - The primary changes a time only together with a report, so it knows what its followers know.
- * - At most UNSENT_READS_MAX reads wait to be reported. A read that finds no room leaves the time as it is.
+ * - Beyond the saved credit, reports are limited to a share of the reads and a rate. A read that finds no credit
+ *   leaves the time as it is.
+ * - At most UNSENT_READS_MAX reads wait to be reported.
  */
 
 import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
@@ -18,15 +20,22 @@ import { HASH_END, type KeyIndex } from '../key-index.ts'
 import type { Partition } from '../partition.ts'
 import type { Region } from '../region.ts'
 
-/** Once a batch has this many reads, it takes only those whose known use is twice as old as usual, and older than BUSY_LAG_MS_MIN. */
-const BUSY_BATCH_READS = 4096
-const BUSY_LAG_MS_MIN = 1000
 /**
- * The order of a region is worth less while it has evicted nothing, and its budget and the node's memory are less than
- * half used. From this many reads on, ROOMY_LAG_MS applies to it.
+ * Each report costs one credit. A node earns credit with time and with its reads, and saves it for bursts: as much as
+ * it has entries, and at least SAVED_CREDIT_MIN.
  */
-const ROOMY_BATCH_READS = 256
-const ROOMY_LAG_MS = 600_000
+const CREDIT_PER_MS = 1
+const CREDIT_PER_READ = 1 / 16
+const SAVED_CREDIT_MIN = 16_384
+/** With less credit, only those reads are reported whose known use is SCARCE_LAG_FACTOR times as old as usual. */
+const SCARCE_CREDIT = 1024
+const SCARCE_LAG_FACTOR = 4
+/**
+ * The order of a *roomy* region is worth less. Such a region has evicted nothing, and its budget and the node's memory
+ * are less than half used. Its reads earn no credit, and have these lags with and without enough credit.
+ */
+const ROOMY_LAG_MS_MIN = 1000
+const ROOMY_SCARCE_LAG_MS = 600_000
 const EARLY_REPORT_READS = 2048
 const UNSENT_READS_MAX = 8192
 /** A read is reported if the known use is older than this share of the age of the region's coldest entry. */
@@ -34,6 +43,8 @@ const LAG_SHARE = 1 / 8
 /** A region that is not full may have very old entries, and must still know its order when it fills. */
 const LAG_MS_MAX = 60_000
 const LAG_MS_MIN = 10
+/** A batch may have begun before the write of an entry whose read it reports, but not by this much. */
+const BEFORE_WRITE_MS_MAX = 1000
 const LISTED_PER_STEP = 1024
 const MANTISSA_BITS = 11
 const MANTISSA_END = 2 ** MANTISSA_BITS
@@ -66,7 +77,8 @@ export class UseTimes {
   readonly #index: KeyIndex
   readonly #memory: MemoryAccount
   #batch = new Map<number, Uses>()
-  #batchReads = 0
+  #credit = SAVED_CREDIT_MIN
+  #creditedMs = Number.POSITIVE_INFINITY
   #unsentReads = 0
   /** The time that all reads of the batch get, so that a read needs no clock. It is NaN between batches. */
   #batchMs = Number.NaN
@@ -89,16 +101,22 @@ export class UseTimes {
     return Math.floor(toMs(this.#table.lastUse(e)) / MANTISSA_END)
   }
 
-  /** Notes a use at the primary. @param isDue whether to report it even if the known use is recent */
+  /**
+   * Notes a use at the primary.
+   * @param isDue whether to report it in any case. A policy may ask for that once for each write of an entry.
+   */
   note(e: EntryIndex, region: Region, isDue: boolean): void {
-    if (this.#unsentReads === UNSENT_READS_MAX) return
-    if (Number.isNaN(this.#batchMs)) this.#batchMs = this.beginBatch()
+    if (Number.isNaN(this.#batchMs)) this.#startBatch()
     if (region.useLagSetMs !== this.#batchMs) this.#setLag(region)
+    if (!region.isRoomy) this.#credit += CREDIT_PER_READ
+    if ((this.#credit < 1 && !isDue) || this.#unsentReads === UNSENT_READS_MAX) return
     const p = this.#catalog.partitionOf(e)
     const clockMs = p.clock.nowMs(this.#batchMs)
-    if (!isDue && clockMs - this.lastMs(e) <= this.#lagMs(region)) return
+    if (!isDue) {
+      if (clockMs - this.lastMs(e) <= this.#lagMs(region)) return
+      this.#credit--
+    }
     this.#raise(e, p, clockMs)
-    this.#batchReads++
     if (++this.#unsentReads === EARLY_REPORT_READS) this.reportEarly()
     const hash = this.#table.hash(e)
     if (this.#batch.get(p.number)?.hashes.push(hash) === undefined)
@@ -114,24 +132,33 @@ export class UseTimes {
   }
 
   endBatch(): ReadonlyMap<number, Uses> {
-    this.#batchReads = 0
     this.#batchMs = Number.NaN
     return this.takeReports()
   }
 
-  /** Lists the entries that were read since their write, in small steps. It ends early if the partition is dropped. */
-  *list(partition: number): Generator<Uses, undefined> {
+  /** Returns the time of the partition's latest known read, or 0 if none is known. */
+  lastReadMs(partition: number): number {
+    return this.#catalog.findPartition(partition)?.lastReadMs ?? 0
+  }
+
+  /**
+   * Lists the entries that were read since their write, in small steps. It ends early if the partition is dropped.
+   * @param afterMs leaves out the uses up to this time on the partition's clock
+   */
+  *list(partition: number, afterMs = 0): Generator<Uses, undefined> {
     const p = this.#catalog.findPartition(partition)
-    for (let hash = 0; hash < HASH_END && p !== undefined && p.lastReadMs > 0; ) {
+    for (let hash = 0; hash < HASH_END && p !== undefined && p.lastReadMs > afterMs; ) {
       if (this.#catalog.findPartition(partition) !== p) return
       const entries: EntryIndex[] = []
       hash = this.#index.collectSlice(p.directory, hash, LISTED_PER_STEP, entries).nextHash
-      const read = entries.filter((e) => this.#table.lastUse(e) !== 0)
-      yield {
-        clockMs: p.lastReadMs,
-        hashes: read.map((e) => this.#table.hash(e)),
-        ages: read.map((e) => shorten(p.lastReadMs - this.lastMs(e), Math.floor)),
+      const uses: Uses = { clockMs: p.lastReadMs, hashes: [], ages: [] }
+      for (const e of entries) {
+        const usedMs = this.#table.lastUse(e) === 0 ? 0 : this.lastMs(e)
+        if (usedMs <= afterMs) continue
+        uses.hashes.push(this.#table.hash(e))
+        uses.ages.push(shorten(uses.clockMs - usedMs, Math.floor))
       }
+      yield uses
     }
   }
 
@@ -147,16 +174,25 @@ export class UseTimes {
 
   /** Rounds up, because a busy entry that was written long ago must not look unused. */
   #raise(e: EntryIndex, p: Partition, usedMs: number): void {
-    const duration = Math.max(1, shorten(usedMs - this.#entries.createdAtMs(e), Math.ceil))
-    if (duration <= this.#table.lastUse(e)) return
+    const sinceWriteMs = usedMs - this.#entries.createdAtMs(e)
+    const duration = Math.max(1, shorten(sinceWriteMs, Math.ceil))
+    // An older snapshot may have a use of the entry's former value.
+    if (duration <= this.#table.lastUse(e) || sinceWriteMs < -BEFORE_WRITE_MS_MAX) return
     this.#table.setLastUse(e, duration)
     p.lastReadMs = Math.max(p.lastReadMs, usedMs)
     this.changes++
   }
 
   #lagMs({ isRoomy, useLagMs }: Region): number {
-    if (isRoomy && this.#batchReads >= ROOMY_BATCH_READS) return ROOMY_LAG_MS
-    return this.#batchReads < BUSY_BATCH_READS ? useLagMs : Math.max(BUSY_LAG_MS_MIN, 2 * useLagMs)
+    if (this.#credit >= SCARCE_CREDIT) return useLagMs
+    return isRoomy ? ROOMY_SCARCE_LAG_MS : SCARCE_LAG_FACTOR * useLagMs
+  }
+
+  #startBatch(): void {
+    this.#batchMs = this.beginBatch()
+    const earned = this.#batchMs > this.#creditedMs ? (this.#batchMs - this.#creditedMs) * CREDIT_PER_MS : 0
+    this.#credit = Math.min(this.#credit + earned, Math.max(SAVED_CREDIT_MIN, this.#table.count))
+    this.#creditedMs = this.#batchMs
   }
 
   #setLag(region: Region): void {
@@ -165,7 +201,10 @@ export class UseTimes {
     region.useLagSetMs = this.#batchMs
     region.useLagMs = Math.min(
       LAG_MS_MAX,
-      Math.max(LAG_MS_MIN, (this.#batchMs - region.coldestMs) * LAG_SHARE),
+      Math.max(
+        region.isRoomy ? ROOMY_LAG_MS_MIN : LAG_MS_MIN,
+        (this.#batchMs - region.coldestMs) * LAG_SHARE,
+      ),
     )
   }
 }

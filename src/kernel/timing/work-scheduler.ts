@@ -4,8 +4,9 @@
  *
  * Invariants:
  * - One *slice* of steps runs in each turn of the event loop, so the sockets are read between any two slices.
- * - While calls arrive, a slice ends after SLICE_MS, and work that can wait rests between slices. Otherwise all work
- *   runs without a pause.
+ * - While calls arrive, a slice ends after SLICE_MS.
+ * - Work that can wait rests between slices, but only for SHARED_MS_PER_CALL per call. So it keeps to its share beside
+ *   hundreds of calls a second, and hardly rests beside a few.
  * - If calls keep the event loop busy, slices grow in proportion, so that the work keeps a minimum share.
  * - The kinds of work share the slices by their urgency (stride scheduling), and the tasks of one kind take turns.
  *
@@ -41,6 +42,8 @@ export const SLICE_MS = 0.25
 /** The length of a slice that delays no short call, because none has arrived for QUIET_MS. */
 const QUIET_SLICE_MS = 2
 export const QUIET_MS = 100
+/** For how long one call makes work keep to its share. The times of several calls add up, to at most QUIET_MS. */
+const SHARED_MS_PER_CALL = 4
 export const SLICE_MS_MAX = 50
 /** How long streams keep their longest slices after the memory was last seen full. */
 const MEMORY_SHORTAGE_MS = 1000
@@ -78,6 +81,7 @@ export class WorkScheduler {
   #pass = 0
   #lastCallMs = Number.NEGATIVE_INFINITY
   #lastShortCallMs = Number.NEGATIVE_INFINITY
+  #sharedUntilMs = Number.NEGATIVE_INFINITY
   #sliceEndMs = Number.NEGATIVE_INFINITY
   /** The time that the running slice has reached at least, by the number of its steps. */
   #steppedMs = 0
@@ -103,14 +107,23 @@ export class WorkScheduler {
     return this.clock.monotonicMs() - this.#lastCallMs
   }
 
-  /** Whether calls are arriving, so that other work has to share the CPU with them. */
-  get isShared(): boolean {
+  /** Whether calls are arriving, however few, so that other work has to take short steps. */
+  get hasCalls(): boolean {
     return this.quietMs < QUIET_MS
+  }
+
+  /** Whether other work has to leave the CPU to calls now. With few calls, that holds only briefly after each. */
+  get isShared(): boolean {
+    return this.clock.monotonicMs() < this.#sharedUntilMs
   }
 
   /** @param isShort whether the client sends only a few operations at a time, and so would notice a delay */
   recordCall(nowMs: number, isShort: boolean): void {
     this.#lastCallMs = nowMs
+    this.#sharedUntilMs = Math.min(
+      nowMs + QUIET_MS,
+      Math.max(nowMs, this.#sharedUntilMs) + SHARED_MS_PER_CALL,
+    )
     if (isShort) this.#lastShortCallMs = nowMs
   }
 
@@ -266,6 +279,7 @@ export class WorkScheduler {
     // A timer that was late is made up for, and a pause of the process within a slice is not paid for.
     this.#restUntilMs = Math.min(
       nowMs + SLICE_MS_MAX,
+      this.#sharedUntilMs,
       Math.max(this.#restUntilMs, startMs - REST_MS_MIN) + periodMs,
     )
     if (this.#restUntilMs - nowMs < REST_MS_MIN) return

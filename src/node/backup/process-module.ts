@@ -13,6 +13,7 @@ import { WatchedStore } from '../../backup/watched-store.ts'
 import type { ClusterConfig } from '../../config/cluster-config.ts'
 import { ownAddress } from '../../control/node-options.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { RESTORE_CLIENT } from '../../server/request-runner.ts'
 import type { BackupStore } from '../../snapshot/backup-store.ts'
 import type { WritePartsReply, WritePartsRequest } from '../../wire/services/admin.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
@@ -43,7 +44,7 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
   const open = (place: string, signal: AbortSignal | undefined): Promise<BackupStore> =>
     WatchedStore.open(openPlace(host.config, place, folderWorker), ports.scheduler, STORE_TIMEOUT_MS, signal)
   const commonPorts = { ...ports, compression: host.compression, open }
-  const client = host.openClient({ name: 'restore', token: host.tokens, timeoutMs: RESTORE_TIMEOUT_MS })
+  const client = host.openClient({ name: RESTORE_CLIENT, token: host.tokens, timeoutMs: RESTORE_TIMEOUT_MS })
   const peers = new PeerChannels(host)
   const agent = new PartAgent({
     ...commonPorts,

@@ -63,7 +63,7 @@ export class ContentCheck {
     for (const { node } of members) shipping.peer(node)?.flush()
     if (members.some(({ state, sent }) => state !== 'replicating' || sent !== lastSequence))
       throw unavailable(partition, 'a replica is behind')
-    const isShort = work.isShared && topology.supports('shortVerify')
+    const isShort = work.hasCalls && topology.supports('shortVerify')
     const ownSlice = this.#checksumSlice(partition, fromHash, isShort)
     const checksums = new Map([[self, ownSlice.checksum]])
     const question = ++this.#lastQuestionNumber

@@ -398,13 +398,14 @@ export class SyncSource {
   #step(session: SyncSession): number {
     const { attempt } = session
     if (attempt === undefined || !this.#isReachable(session)) return 0
-    if (!attempt.stages.hasFailed)
-      return attempt.step(this.#limitsFor(session.node, this.#isThrottled(session)))
+    if (!attempt.stages.hasFailed) return attempt.step(this.#limitsFor(session))
     this.#retry(session, 'a large value could not be sent to it')
     return 0
   }
 
-  #limitsFor(learner: NodeIndex, isThrottled: boolean): StepLimits {
+  #limitsFor(session: SyncSession): StepLimits {
+    const { largeValues, topology, work } = this.#parts
+    const learner = session.node
     let allBytes = 0
     let rangeBytes = 0
     let largeBytes = 0
@@ -415,11 +416,12 @@ export class SyncSource {
       rangeBytes += attempt.inFlightBytes
       largeBytes += attempt.stages.waitingBytes
     }
-    const isFull = rangeBytes >= NODE_WINDOW_BYTES || (isThrottled && allBytes >= THROTTLED_WINDOW_BYTES)
-    const { largeValues } = this.#parts
+    const isFull =
+      rangeBytes >= NODE_WINDOW_BYTES || (allBytes >= THROTTLED_WINDOW_BYTES && this.#isThrottled(session))
+    const isShort = work.hasCalls && topology.hasAllCopies(session.replica.partition)
     const window = this.#largeWindow(learner)
     return {
-      rangeBytes: isFull ? 0 : isThrottled ? THROTTLED_RANGE_BYTES : REQUEST_FRAME_BYTES_TARGET,
+      rangeBytes: isFull ? 0 : isShort ? THROTTLED_RANGE_BYTES : REQUEST_FRAME_BYTES_TARGET,
       largeBytes: Math.min(window / 2, largeValues.bytesMax / 8),
       mayStage: largeBytes < window && largeValues.isHalfEmpty,
     }

@@ -139,7 +139,95 @@ describe('a new primary', () => {
   })
 })
 
+describe('incremental snapshots', () => {
+  const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
+
+  async function startWith(keys: readonly string[]): Promise<ScriptedCluster> {
+    const regions = [{ name: 'default', maxEntries: keys.length + 1 }]
+    const cluster = await ScriptedCluster.start({ nodes: 1, regions, node: { partitionCount: 1, snapshots } })
+    await cluster.fill(keys, 1)
+    await cluster.time.advance(2000)
+    return cluster
+  }
+
+  /** Reads the keys, changes one entry, and returns the size of the next snapshot. */
+  async function bytesAfterReading(cluster: ScriptedCluster, keys: readonly string[]): Promise<number> {
+    await cluster.read(keys)
+    await cluster.time.advance(200)
+    await cluster.run(cluster.cache.increment('changes'))
+    await cluster.time.advance(2000)
+    return cluster.node(0).core?.snapshots?.status.storedBytes ?? Number.NaN
+  }
+
+  it('do not repeat the times of last use that their base has', async () => {
+    const cluster = await startWith(keysOf(2000))
+    const before = await bytesAfterReading(cluster, [])
+    expect(await bytesAfterReading(cluster, keysOf(1000))).toBeGreaterThan(before + 5000)
+    expect(await bytesAfterReading(cluster, [])).toBeLessThan(before + 200)
+    expect(await bytesAfterReading(cluster, keysOf(10))).toBeLessThan(before + 200)
+  })
+
+  it('have all times again once their bases have added more times than there are entries', async () => {
+    const cluster = await startWith(keysOf(2000))
+    for (let round = 0; round < 3; round++) await bytesAfterReading(cluster, keysOf(2000))
+    expect(await bytesAfterReading(cluster, [])).toBeGreaterThan(12_000)
+    expect(await bytesAfterReading(cluster, [])).toBeLessThan(4000)
+  })
+
+  it('give a restarted node the reads that any of them has saved', async () => {
+    const groups = ['a', 'b', 'c'].map((name) => keysOf(20, name))
+    const cluster = await startWith([...groups.flat(), ...keysOf(140)])
+    for (const keys of [...groups, []]) await bytesAfterReading(cluster, keys)
+    await cluster.stopAll()
+    cluster.startAll()
+    await cluster.fill(keysOf(130, 'later'), 1)
+    expect(await countPresent(cluster, groups.flat())).toBe(60)
+  })
+
+  it('do not give a new entry the reads of a deleted one with the same key', async () => {
+    const cluster = await startWith(['again', 'read'])
+    await bytesAfterReading(cluster, ['again'])
+    await cluster.run(cluster.cache.delete('again'))
+    await cluster.fill(['again'], 2)
+    await bytesAfterReading(cluster, ['read'])
+    await cluster.stopAll()
+    cluster.startAll()
+    await cluster.run(cluster.cache.has('absent'))
+    const listed = [...cluster.plane(cluster.node(0)).engine.uses.list(0)].flatMap(({ hashes }) => hashes)
+    // The counter keeps its time of creation, so its changes count as uses.
+    expect(listed).toHaveLength(2)
+  })
+})
+
 describe('reports of reads', () => {
+  it('are limited to a share of the reads once the saved credit is spent', async () => {
+    const cluster = await start({ maxEntries: 4400 })
+    const keys = keysOf(4000)
+    await cluster.fill(keys, 1)
+    const { uses } = cluster.plane(cluster.replicas()[0]).engine
+    const reportsIn = async (rounds: number): Promise<number> => {
+      const before = uses.changes
+      for (let round = 0; round < rounds; round++)
+        await cluster.read(keys).then(() => cluster.time.advance(100))
+      return uses.changes - before
+    }
+    expect(await reportsIn(8)).toBeGreaterThan(16_000)
+    const reports = await reportsIn(3)
+    expect(reports / (3 * keys.length)).toBeLessThan(1 / 8)
+    expect(reports).toBeGreaterThan(0)
+  })
+
+  it('of a region that fills only later let a new primary keep the entries that were read', async () => {
+    const cluster = await start({ maxEntries: 1000 })
+    await cluster.fill([...keysOf(50, 'read'), ...keysOf(300)], 1)
+    await cluster.time.advance(1500)
+    await cluster.read(keysOf(50, 'read'))
+    await cluster.time.advance(200)
+    cluster.killNode(cluster.replicas()[0])
+    await cluster.fill(keysOf(900, 'later'), 1)
+    expect(await countPresent(cluster, keysOf(50, 'read'))).toBe(50)
+  })
+
   it.for([
     ['lru', 10, 2],
     ['fifo', 10, 0],

@@ -61,7 +61,8 @@ function trackEntriesPerTurn(nodes: readonly TestNode[] = running()): () => numb
     }
     const [collect, collectFrom] = [index.collect.bind(index), index.collectFrom.bind(index)]
     index.collect = (directory, into, max) => counting(into, () => collect(directory, into, max))
-    index.collectFrom = (directory, hash, into) => counting(into, () => collectFrom(directory, hash, into))
+    index.collectFrom = (directory, hash, into, end) =>
+      counting(into, () => collectFrom(directory, hash, into, end))
   }
   return () => most
 }

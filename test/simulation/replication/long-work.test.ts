@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { CAN_WAIT } from '../../../src/kernel/timing/work-scheduler.ts'
+import { RESTORE_CLIENT } from '../../../src/server/request-runner.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
@@ -52,19 +53,34 @@ it.for(Object.entries(WORK))("another client's reads get in between the steps of
   expect(longestMs).toBeLessThan((KEYS.length / 3) * ENTRY_MS * 0.6)
 })
 
-it("expiry keeps to its share of a node's time, including what the node repeats as a follower", async () => {
+it("expiry keeps to its share of a node's time beside many calls, including what the node repeats as a follower", async () => {
   const cluster = await start({}, 0.2)
   const { engine } = cluster.plane(cluster.node(0))
   await cluster.run(Promise.all(KEYS.map((key) => cluster.cache.expire(key, 5000))))
   let firstRemovalMs: number | undefined
   for (let i = 0; engine.stats.entries > 0; i++) {
     await cluster.run(cluster.cache.mget(keysOf(12, `absent:${i}`)))
-    await cluster.time.advance(10)
+    await cluster.time.advance(2)
     if (engine.stats.entries < KEYS.length) firstRemovalMs ??= cluster.time.monotonicMs()
   }
   const tookMs = cluster.time.monotonicMs() - (firstRemovalMs ?? Number.NaN)
   expect((KEYS.length * 0.1) / tookMs).toBeLessThan(CAN_WAIT * 1.2)
 })
+
+it.for([
+  ['an application', 'shop', true],
+  ['a restore', RESTORE_CLIENT, false],
+] as const)(
+  'long work makes way for the batches of %s only if they are calls',
+  async ([, name, isShared]) => {
+    const cluster = await start({ nodes: 1 })
+    const cache = await cluster.connect({ name }, 'other')
+    await cluster.time.advance(1000)
+    await cluster.run(cache.mget(KEYS.slice(0, 400)))
+    await cluster.time.advance(50)
+    expect(cluster.node(0).core?.ports.work.isShared).toBe(isShared)
+  },
+)
 
 describe('a node that writers saturate', () => {
   /** Slow nodes are saturated by few writes, which keeps these tests short. */

@@ -19,8 +19,8 @@ import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 const STEP_MS = 0.1
 const RUN_MS = 400
 
-/** Runs one endless task for each urgency. Calls arrive each millisecond, or take 4 ms of every turn. */
-async function run(urgencies: readonly number[], calls: 'none' | 'few' | 'saturating') {
+/** Runs one endless task for each urgency. Calls arrive every 50 ms or each millisecond, or take 4 ms of every turn. */
+async function run(urgencies: readonly number[], calls: 'none' | 'rare' | 'few' | 'saturating') {
   const time = new VirtualTime()
   const host = new SimulatedHost('node', time)
   const cpu = new SimulatedCpu(host, time)
@@ -35,7 +35,8 @@ async function run(urgencies: readonly number[], calls: 'none' | 'few' | 'satura
     host.nextTurn(() => call(host.monotonicMs()))
   }
   if (calls !== 'none') call(0)
-  if (calls === 'few') every(time, 1, () => host.receive(call.bind(undefined, time.monotonicMs())))
+  if (calls === 'few' || calls === 'rare')
+    every(time, calls === 'few' ? 1 : 50, () => host.receive(call.bind(undefined, time.monotonicMs())))
   for (const [i, urgency] of urgencies.entries()) {
     const step = (): boolean => {
       cpu.spend(STEP_MS)
@@ -53,6 +54,15 @@ it.for([UNHURRIED, CAN_WAIT, URGENT])(
   async (urgency) => {
     expect((await run([urgency], 'few')).shares[0]).toBeCloseTo(urgency, 1)
     expect((await run([urgency], 'none')).shares[0]).toBeCloseTo(1, 1)
+  },
+)
+
+it.for([UNHURRIED, CAN_WAIT])(
+  'work of urgency %d gets nearly all time beside 20 calls a second, which still wait for one short slice at most',
+  async (urgency) => {
+    const { shares, longestWaitMs } = await run([urgency], 'rare')
+    expect(shares[0]).toBeGreaterThan(0.85)
+    expect(longestWaitMs).toBeLessThanOrEqual(SLICE_MS + STEP_MS)
   },
 )
 
