@@ -18,6 +18,8 @@ const LAYERS = {
   backup: ['kernel', 'wire', 'engine', 'topology', 'security', 'replication', 'snapshot'],
   control: ['kernel', 'wire', 'membership', 'topology', 'consensus', 'jobs', 'replication'],
   server: ['kernel', 'wire', 'engine', 'topology', 'security', 'replication', 'control'],
+  // The core of the data plane, which is replication and server, reaches the features only through its ports.
+  features: ['kernel', 'wire', 'engine', 'topology', 'security', 'replication', 'control', 'server'],
   observability: ['kernel', 'wire', 'topology'],
   client: ['kernel', 'wire', 'topology', 'security', 'observability'],
   // The modules that replace two modules of the client in the package ringcache-client.
@@ -35,6 +37,7 @@ const LAYERS = {
     'replication',
     'control',
     'server',
+    'features',
     'snapshot',
     'backup',
     'observability',

@@ -22,6 +22,7 @@ import { systemScheduler } from '../src/adapters/system/scheduler.ts'
 import { Engine, EntryDraft } from '../src/engine/engine.ts'
 import { silentLog } from '../src/kernel/log.ts'
 import { MemoryAccount } from '../src/kernel/memory/memory-account.ts'
+import { WorkScheduler } from '../src/kernel/timing/work-scheduler.ts'
 import { SnapshotLibrary } from '../src/snapshot/snapshot-library.ts'
 import type { SnapshotSource } from '../src/snapshot/snapshot-writer.ts'
 import { CommandLine } from '../test/harness/command-line.ts'
@@ -168,7 +169,7 @@ async function measure(data: Data, engine: Engine, folder: string, control: Chil
     store: await LevelSnapshotStore.open(join(folder, 'snapshots')),
     compression: lz4.lz4Compression,
     clock: systemClock,
-    scheduler: systemScheduler,
+    work: new WorkScheduler(systemClock, systemScheduler),
     random: systemRandom,
     log: silentLog,
   })

@@ -5,10 +5,10 @@
 
 import { DEFAULT_REGION } from '../../src/control/node-options.ts'
 import { Engine, EntryDraft, NO_ENTRY } from '../../src/engine/engine.ts'
+import { HitCurves } from '../../src/features/inspection/hit-curves.ts'
 import type { RegionId } from '../../src/kernel/ids.ts'
 import { MemoryAccount } from '../../src/kernel/memory/memory-account.ts'
 import { regionAdvice } from '../../src/observability/cluster/region-advice.ts'
-import { HitCurves } from '../../src/replication/state/curves/hit-curves.ts'
 import type { RegionAdvice } from '../../src/wire/services/admin-curves.ts'
 
 export interface Trace {

@@ -62,7 +62,7 @@ export const SUITES: readonly Suite[] = [
     files: below('test/integration', 'faults/'),
     covers: [
       ...below('src', 'adapters/grpc/ client/connection/ client/loading/ client/locks/ jobs/'),
-      ...below('src', 'consensus/ control/ membership/ node/relay/ replication/ server/'),
+      ...below('src', 'consensus/ control/ features/ membership/ node/relay/ replication/ server/'),
       ...words('test/harness/cluster/ test/harness/network/ test/chaos/'),
     ],
   },
@@ -126,7 +126,7 @@ export const SUITES: readonly Suite[] = [
     ],
     servers: ['postgres', 'cassandra'],
     covers: [
-      ...below('src', 'adapters/postgres/ client/stores/ replication/primary/pending-'),
+      ...below('src', 'adapters/postgres/ client/stores/ features/stores/'),
       ...below('src/integrations', 'cassandra postgres stores/'),
       'test/harness/databases/',
     ],
@@ -214,16 +214,16 @@ export const SUITES: readonly Suite[] = [
     name: 'soak-node',
     minutes: 5,
     files: [
-      ...below('test/cluster', 'node/ replication/ security/ server/'),
+      ...below('test/cluster', 'features/ node/ replication/ security/ server/'),
       'test/simulation/memory/',
       ...below(
         'test/unit',
-        'consensus/ control/ jobs/ membership/ node/ observability/ replication/ security/ server/ sites/ topology/',
+        'consensus/ control/ features/ jobs/ membership/ node/ observability/ replication/ security/ server/ sites/ topology/',
       ),
     ],
     covers: below(
       'src',
-      'consensus/ control/ jobs/ membership/ node/ replication/ security/ server/ topology/',
+      'consensus/ control/ features/ jobs/ membership/ node/ replication/ security/ server/ topology/',
     ),
   },
   {
@@ -239,7 +239,10 @@ export const SUITES: readonly Suite[] = [
     name: 'soak-cluster',
     minutes: 8,
     files: ['test/simulation/'],
-    covers: below('src', 'client/connection/ consensus/ control/ membership/ replication/ sites/ topology/'),
+    covers: below(
+      'src',
+      'client/connection/ consensus/ control/ features/ membership/ replication/ sites/ topology/',
+    ),
   },
   {
     name: 'monitoring',

@@ -12,7 +12,7 @@ import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
-import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
+import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
 import { Pace } from '../snapshot/pace.ts'
@@ -31,7 +31,7 @@ export interface PartAgentPorts {
   readonly nodeId: string
   readonly clock: Clock
   readonly scheduler: Scheduler
-  readonly work?: WorkScheduler
+  readonly work: WorkScheduler
   readonly random: Random
   readonly log: Log
   readonly compression: Compression
@@ -143,11 +143,11 @@ export class PartAgent {
   }
 
   async #write(task: Task, { place, partitions, bytesPerSecond }: WritePartsRequest): Promise<void> {
-    const { nodeId, clock, scheduler, random, log, compression } = this.#ports
+    const { nodeId, clock, random, log, compression } = this.#ports
     const { signal } = task.abort
     const store = await this.#ports.open(place, signal)
     try {
-      const pace = new Pace(this.#ports.work ?? new WorkScheduler(clock, scheduler), {
+      const pace = new Pace(this.#ports.work, {
         workKind: 'backup',
         urgency: BACKUP_URGENCY,
         bytesPerSecond,

@@ -1,6 +1,6 @@
 /**
  * Decides whether the copies that nodes have loaded from snapshots hold every write of a partition. They do if all
- * processes that may have accepted a write stopped in an orderly way (docs/internals/sites.md, X15).
+ * processes that may have accepted a write stopped in an orderly way (docs/internals/features/sites.md, X15).
  *
  * The topology names the last primary that was known to hold all earlier writes, and every primary since. Two
  * conditions must hold for each of these primaries:

@@ -1,7 +1,7 @@
 /**
  * Records when each tag was last invalidated. A partition's log invalidates only stored entries that carry the tag.
  * This table covers the remaining cases: values that are still being loaded, and reads that name tags which the entry
- * does not carry (docs/internals/replication/tags.md, "Invalidation stamps").
+ * does not carry (docs/internals/features/tags.md, "Invalidation stamps").
  *
  * Times are Lamport timestamps, called stamps, so no clocks are compared. When a tag is invalidated, the node gives it
  * an *invalidation stamp* higher than all stamps that the node knows. Each entry has a *write stamp*: the highest

@@ -13,7 +13,7 @@ import type { Hello } from '../wire/handshake.ts'
 import type { FrameStream, Remote } from '../wire/transport.ts'
 
 export class ClientSessions {
-  readonly ports: SessionPorts
+  readonly #ports: SessionPorts
   readonly #sessions = new Set<ClientSession>()
   readonly #streamsPerHost: Shares
   /** The newest stream, by session and lane. */
@@ -23,7 +23,7 @@ export class ClientSessions {
   #isClosed = false
 
   constructor(ports: Omit<SessionPorts, 'admitted' | 'ended'>) {
-    this.ports = {
+    this.#ports = {
       ...ports,
       admitted: (session, hello) => this.#admit(session, hello),
       ended: (session) => this.#forget(session),
@@ -61,7 +61,7 @@ export class ClientSessions {
   }
 
   accept(stream: FrameStream, remote: Remote): ClientSession {
-    const session = new ClientSession(stream, remote, this.ports)
+    const session = new ClientSession(stream, remote, this.#ports)
     this.#sessions.add(session)
     this.#streamsPerHost.add(session.host, 1)
     return session
@@ -76,7 +76,7 @@ export class ClientSessions {
   }
 
   #admit(session: ClientSession, hello: Hello | undefined): void {
-    const { nodeId, sessionsMax } = this.ports.options
+    const { nodeId, sessionsMax } = this.#ports.options
     if (this.#isClosed) throw new CacheError('UNAVAILABLE', `${nodeId} is stopping: use another node`)
     // The older stream ends first, so that a client can replace it at the limit.
     if (hello !== undefined) this.#replaceOlder(session, hello)

@@ -69,7 +69,8 @@ export class LastComparison implements NodeModule {
     const { dataPlane, ports } = this.#node
     if (dataPlane === undefined) return
     const { replicator } = dataPlane
-    const { antiEntropy, counters } = replicator
+    const { counters, catchUp } = replicator
+    const { antiEntropy } = catchUp
     const recordOf = ({ partition }: Replica) => replicator.topology?.partitions[partition]
     const replicas = replicator.primaries.filter((replica) =>
       recordOf(replica)?.inSync.some((node) => replicator.topology?.nodes[node]?.nodeId === nodeId),

@@ -7,8 +7,8 @@
  * new primary waits as it does after a crash.
  */
 
+import type { FullDataPlane } from '../features/features.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
-import type { Replicator } from '../replication/replicator.ts'
 import { isUp } from '../topology/topology.ts'
 import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
@@ -25,15 +25,18 @@ export function leaseRecallModule(node: NodeContext): NodeModule {
       node.control.calls.serve(RECALLED_TOPIC, async (request) => {
         if ('partitions' in request && Array.isArray(request.partitions))
           for (const [partition, epoch] of request.partitions)
-            node.dataPlane?.replicator.failover.onLeasesRecalled(partition, epoch)
+            node.dataPlane?.features.clientCopies.onLeasesRecalled(partition, epoch)
         return {}
       }),
   }
 }
 
 /** The node must have stopped answering its clients for good, so that it gives no new leases. Never rejects. */
-export async function recallLeases({ control, ports }: NodeContext, replicator: Replicator): Promise<void> {
-  const { tracker, unacknowledged } = replicator
+export async function recallLeases(
+  { control, ports }: NodeContext,
+  { replicator, features }: FullDataPlane,
+): Promise<void> {
+  const { tracker, unacknowledged } = features.near
   const isRecalled = ({ partition }: { readonly partition: number }): boolean =>
     unacknowledged.isAcknowledged(partition, undefined)
   for (const partition of tracker.partitions) tracker.untrackPartition(partition)

@@ -4,6 +4,8 @@ import type { ClusterControl } from '../control/cluster-control.ts'
 import type { ControlPlane } from '../control/control-plane.ts'
 import type { NodeOptions } from '../control/node-options.ts'
 import type { Finding } from '../control/rebalance/findings.ts'
+import type { FullDataPlane } from '../features/features.ts'
+import type { CallMonitor } from '../features/inspection/call-monitor.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
@@ -16,8 +18,6 @@ import type { MetricFamily } from '../observability/metric-families.ts'
 import type { NodeObserver } from '../observability/observer.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
-import type { DataPlane } from '../server/data-plane.ts'
-import type { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { Topology } from '../topology/topology.ts'
 import type { AdminApi, ClientMessage } from '../wire/services/admin.ts'
 import type { DiskWatch } from './conditions/disk-watch.ts'
@@ -60,7 +60,7 @@ export interface NodeContext {
   }
   readonly recovery: Pick<AdminApi, 'forceRecovery'>
   /** The entries and logs of this node. Undefined until the first topology. */
-  readonly dataPlane: DataPlane | undefined
+  readonly dataPlane: FullDataPlane | undefined
   readonly memory: MemoryAccount
   /** The fatal error of the node, or undefined while it can continue. */
   readonly failure: CacheError | undefined

@@ -8,6 +8,9 @@ import type { ClusterControl } from '../control/cluster-control.ts'
 import { ControlPlane } from '../control/control-plane.ts'
 import { isOutsider } from '../control/newcomers.ts'
 import { failureTimes, type NodeOptions, ownAddress } from '../control/node-options.ts'
+import { type FullDataPlane, startDataPlane } from '../features/features.ts'
+import { CallMonitor } from '../features/inspection/call-monitor.ts'
+import { StreamFeatures } from '../features/stream-features.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
@@ -32,9 +35,7 @@ import type { Uncompress } from '../replication/primary/atomic-group.ts'
 import { type Audit, NO_AUDIT } from '../security/audit.ts'
 import type { Authenticator } from '../security/authenticator.ts'
 import { Callers } from '../security/callers.ts'
-import { DataPlane } from '../server/data-plane.ts'
 import { DirectReads } from '../server/direct-reads.ts'
-import { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { PendingWork } from '../server/request-runner.ts'
 import { SendScheduler } from '../server/send-scheduler.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
@@ -143,7 +144,7 @@ export class NodeCore implements NodeContext {
   readonly #links: PeerLinks
   readonly #clients: ClientSessions
   readonly #peers: PeerSessions
-  #plane: DataPlane | undefined
+  #plane: FullDataPlane | undefined
   #failure: CacheError | undefined
   /** Whether the writes before the drain have their quorum. Those with the durability `one` were answered without it. */
   #isLogCommitted: (() => boolean) | undefined
@@ -207,19 +208,24 @@ export class NodeCore implements NodeContext {
       ports.access ?? new PeerAccess(),
       relay.pass,
     )
-    this.#clients = new ClientSessions({
-      ...this.ports,
-      relay,
-      options,
-      incarnation: this.incarnation,
-      callers: this.callers,
+    const sessionPorts = {
       calls: this.calls,
       sends: new SendScheduler(ports.scheduler),
       dataPlane: () => this.#plane,
       isStopping: () => this.isStopping,
+    }
+    this.#clients = new ClientSessions({
+      ...this.ports,
+      ...sessionPorts,
+      options,
+      relay,
+      incarnation: this.incarnation,
+      callers: this.callers,
+      refusals: this.calls.refusals,
+      openFeatures: (connection, responses) => new StreamFeatures(sessionPorts, connection, responses),
       hasMajority: () => this.control.hasMajority,
     })
-    this.local = new DirectReads(this.#clients.ports)
+    this.local = new DirectReads(sessionPorts)
 
     this.snapshots = this.#createSnapshots()
     this.jobs = this.#createJobs()
@@ -270,7 +276,7 @@ export class NodeCore implements NodeContext {
     return this.#clients.all().flatMap((session) => session.pending ?? [])
   }
 
-  get dataPlane(): DataPlane | undefined {
+  get dataPlane(): FullDataPlane | undefined {
     return this.#plane
   }
 
@@ -337,7 +343,7 @@ export class NodeCore implements NodeContext {
   drain(): boolean {
     if (this.#phase === 'running') this.#phase = 'draining'
     this.modules.drain()
-    this.#plane?.endWaits()
+    this.#plane?.features.endWaits()
     this.#isLogCommitted ??= this.#plane?.replicator.watchCommit()
     return this.#clients.all().every((session) => session.isSettled) && this.#isLogCommitted?.() !== false
   }
@@ -359,14 +365,14 @@ export class NodeCore implements NodeContext {
     this.abortPending()
     const { scheduler, clock } = this.ports
     const untilMs = clock.monotonicMs() + LEAVE_WAIT_MS
-    if (this.#plane?.topology.regions.some(({ coherent }) => coherent))
-      await recallLeases(this, this.#plane.replicator)
+    if (this.#plane?.topology.regions.some(({ coherent }) => coherent)) await recallLeases(this, this.#plane)
     await this.#gossip.leave()
     const mustStay = (): boolean => {
       const { topology, self } = this.control
       const isOtherNodeUp = topology?.nodes.some((node, index) => index !== self && isUp(node.state))
       const awaitsTakeover = isOtherNodeUp === true && isUp(topology?.nodes[self]?.state)
-      const awaitsSubscribers = isOtherNodeUp === true && this.#plane?.messages.handover.isBusy === true
+      const awaitsSubscribers =
+        isOtherNodeUp === true && this.#plane?.features.messages.handover.isBusy === true
       return (awaitsTakeover || awaitsSubscribers || this.#clients.isSending) && clock.monotonicMs() < untilMs
     }
     while (mustStay()) await sleep(scheduler, LEAVE_CHECK_MS)
@@ -488,7 +494,7 @@ export class NodeCore implements NodeContext {
     let plane = this.#plane
     const isFirst = plane === undefined
     if (plane === undefined) {
-      plane = new DataPlane(topology, self, {
+      plane = startDataPlane(topology, self, {
         clock,
         scheduler,
         log,
@@ -542,6 +548,7 @@ export class NodeCore implements NodeContext {
   #runHousekeeping(): void {
     this.ports.processMemory?.sample()
     this.#plane?.maintenance.run()
+    this.#plane?.features.curves.tick()
     this.calls.tick()
     this.#clients.sweep()
     this.#links.checkSilence()

@@ -1,12 +1,12 @@
 /** Collects the metrics of a node on request. They are defined in src/observability/metrics.ts. */
 
+import type { FullDataPlane } from '../features/features.ts'
+import { pendingRecordsOf } from '../features/stores/pending-records.ts'
 import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { Counters, FamilyBuilder } from '../observability/metric-families.ts'
 import type { CounterName } from '../observability/metrics.ts'
 import { pendingRegionOf } from '../replication/state/regions/hidden-regions.ts'
-import { pendingRecordsOf } from '../replication/state/regions/pending-records.ts'
 import type { RoleName } from '../replication/state/replicas/role.ts'
-import type { DataPlane } from '../server/data-plane.ts'
 import { isUp } from '../topology/topology.ts'
 import type { RecordState } from '../wire/pending.ts'
 import { addSiteMetrics, linksOf } from './events/site-watch.ts'
@@ -38,7 +38,7 @@ export interface MetricSources {
   readonly memory: MemoryAccount
   readonly counters: Counters
   /** Undefined until the node knows a topology. */
-  readonly plane: DataPlane | undefined
+  readonly plane: FullDataPlane | undefined
 }
 
 export function addNodeMetrics(
@@ -63,14 +63,14 @@ export function addNodeMetrics(
   families.addAll(counters, EXPORTED_COUNTERS)
 }
 
-function addPartitions(families: FamilyBuilder, plane: DataPlane | undefined): void {
+function addPartitions(families: FamilyBuilder, plane: FullDataPlane | undefined): void {
   const counts: Record<RoleName, number> = { primary: 0, 'taking-over': 0, backup: 0, learner: 0, kept: 0 }
   for (const { role } of plane?.replicator.replicas() ?? []) counts[role]++
   families.set('ringcache_staged_values', plane?.replicator.stagedValues ?? 0)
   for (const [role, count] of Object.entries(counts)) families.set('ringcache_partitions', count, { role })
 }
 
-function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void {
+function addRegions(families: FamilyBuilder, plane: FullDataPlane | undefined): void {
   if (plane === undefined) return
   for (const { regionId, name: region, write, maxPendingBytes = 0 } of plane.topology.regions) {
     const { entries, bytes } = plane.engine.regionStats(regionId)
@@ -100,7 +100,7 @@ function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void
  * failed. To stay cheap, this function lists only the few failed records and subtracts them from the total.
  */
 function countUnflushedWrites(
-  { engine, replicator }: DataPlane,
+  { engine, replicator }: FullDataPlane,
   regionId: number,
 ): Record<RecordState | 'bytes', number> {
   const pendingRegionId = pendingRegionOf(regionId)

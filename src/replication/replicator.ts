@@ -22,7 +22,7 @@ import {
   type Timer,
 } from '../kernel/scheduler.ts'
 import { FAILURE_TIMES, type FailureTimes, SELF_FENCING_AFTER_MS } from '../kernel/timing/failure-times.ts'
-import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
+import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { isVacant } from '../topology/apply-nodes.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { lacksReplica } from '../topology/placement/redundancy.ts'
@@ -52,34 +52,23 @@ import { LargeValueSender } from './large-values/large-value-sender.ts'
 import { Applier } from './log/applier.ts'
 import { LogFollower } from './log/log-follower.ts'
 import { ReplicationLog } from './log/replication-log.ts'
-import { SavedLogs } from './log/saved-log.ts'
 import { EntryRoom } from './memory/entry-room.ts'
 import { MemoryQuotas } from './memory/memory-quotas.ts'
 import { AtomicGroup, type Uncompress } from './primary/atomic-group.ts'
 import { ClearSteps } from './primary/clear-steps.ts'
 import { ExpiryAndEviction } from './primary/expiry-and-eviction.ts'
+import type { PrimaryPorts } from './primary/feature-writes.ts'
 import { LinearizableReads } from './primary/linearizable-reads.ts'
-import { Locks } from './primary/locks.ts'
 import { PendingOutcomes } from './primary/pending-outcomes.ts'
-import { PendingWrites } from './primary/pending-writes.ts'
-import { Primary } from './primary/primary.ts'
-import { Searches } from './primary/searches.ts'
-import { Imports } from './primary/sites/imports.ts'
-import { TagStream } from './primary/sites/tag-stream.ts'
-import { TagInvalidator } from './primary/tag-invalidator.ts'
-import { TagSweeps } from './primary/tag-sweeps.ts'
-import { TrackingGuard } from './primary/tracking-guard.ts'
+import { Primary, type PrimaryParts } from './primary/primary.ts'
+import { WriteDecider } from './primary/write-decider.ts'
 import { WriteStages } from './primary/write-stages.ts'
-import { FillLeases } from './state/clients/fill-leases.ts'
-import { NearCacheTracker } from './state/clients/near-cache-tracker.ts'
 import {
   OperationTable,
   SESSION_IDLE_MS,
   type SessionOutcomes,
   sessionLimitFor,
 } from './state/clients/operation-table.ts'
-import { PassedValues } from './state/clients/passed-values.ts'
-import { UnacknowledgedChanges } from './state/clients/unacknowledged-changes.ts'
 import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
 import { ChangeBatcher } from './state/cluster/change-batcher.ts'
 import { type ClusterPort, staticCluster } from './state/cluster/cluster-port.ts'
@@ -88,23 +77,42 @@ import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
 import { LogFrameClock } from './state/cluster/led-time.ts'
 import { PeerActivity } from './state/cluster/peer-activity.ts'
 import { SelfFencing } from './state/cluster/self-fencing.ts'
-import { HitCurves } from './state/curves/hit-curves.ts'
-import type { NodeState } from './state/node-state.ts'
 import type { ReplicationOptions } from './state/options.ts'
 import { RegionTable } from './state/regions/region-table.ts'
-import type { ReservedRemovals } from './state/regions/reserved-entries.ts'
 import type { Backlog } from './state/replicas/backlog.ts'
 import type { Replica } from './state/replicas/replica.ts'
 import { type Difference, ReplicaFaults, type ReplicationCounters } from './state/replicas/replica-faults.ts'
 import { ReplicaTable } from './state/replicas/replica-table.ts'
 import { SpareCopies } from './state/replicas/spare-copies.ts'
-import { Links } from './state/sites/links.ts'
+
+/** All ports through which replication reaches the features of a node. */
+export interface FeaturePorts extends PrimaryPorts {
+  /** Whether every heartbeat is needed, so that the node must not idle. */
+  readonly needsHeartbeats: boolean
+  /** Called when the regions have changed, before the roles do. */
+  regionsChanged(topology: Topology, droppedRegionIds: readonly number[]): void
+  rolesChanged(): void
+  /** @param visitsPartitions whether the periodic work on partitions is due, which is rare on an idle node */
+  heartbeat(visitsPartitions: boolean): void
+  /** Ends the waits that are past their deadline, and returns whether anything still waits. */
+  expireWaits(): boolean
+  /** Called while replication closes, before the pending writes fail. */
+  close(): void
+}
+
+export interface ReplicationParts extends PrimaryParts {
+  readonly memoryQuotas: MemoryQuotas
+  readonly largeValues: LargeValueSender
+  /** Has `expireWaits` called until nothing waits any more. */
+  expireSoon(): void
+}
 
 export interface ReplicatorPorts {
   readonly engine: Engine
   readonly clock: Clock
   readonly scheduler: Scheduler
-  readonly work?: WorkScheduler
+  readonly work: WorkScheduler
+  readonly features: FeaturePorts
   readonly memory: MemoryAccount
   readonly log: Log
   readonly uncompress: Uncompress
@@ -132,22 +140,15 @@ const SYNC_SESSIONS_OUT_MAX = 16
 const SYNC_SESSIONS_IN_MAX = 64
 
 export class Replicator {
-  readonly #clock: Clock
-  readonly #options: ReplicationOptions
-  readonly #topology: AdoptedTopology = new AdoptedTopology()
-  readonly #engine: Engine
-  readonly #regions: RegionTable
-  readonly #replicas: ReplicaTable
+  /** The parts on which the features of a node are built. */
+  readonly parts: ReplicationParts
   readonly operations: OperationTable
-  readonly work: WorkScheduler
   readonly largeValuesIn: LargeValueReceiver
   readonly largeValuesOut: LargeValueSender
   /** Large values of writes that are not in the log yet. */
   readonly stages: WriteStages
   readonly counters: ReplicationCounters
   readonly log: ReplicationLog
-  readonly reservedRemovals: ReservedRemovals
-  readonly savedLogs: SavedLogs
   /** Sends the log to the other nodes. */
   readonly shipping: LogShipping
   readonly reads: LinearizableReads
@@ -155,63 +156,46 @@ export class Replicator {
   readonly expiryAndEviction: ExpiryAndEviction
   /** Divides this node's memory for entries into quotas for the primaries. */
   readonly room: EntryRoom
+  readonly primary: Primary
+  readonly spares: SpareCopies
+  /** Copies partitions to other nodes, and compares replicas. */
+  readonly catchUp: {
+    readonly syncs: SyncSource
+    readonly contentCheck: ContentCheck
+    readonly antiEntropy: AntiEntropy
+  }
+  /** Detects that this node is isolated from the cluster. It then answers only reads that accept stale values. */
+  readonly selfFencing: SelfFencing
+  readonly #features: FeaturePorts
+  readonly #clock: Clock
+  readonly #options: ReplicationOptions
+  readonly #topology: AdoptedTopology = new AdoptedTopology()
+  readonly #engine: Engine
+  readonly #regions: RegionTable
+  readonly #replicas: ReplicaTable
   readonly #memoryQuotas: MemoryQuotas
   readonly #useReports: UseReports
   readonly #clearSteps: ClearSteps
-  readonly tagSweeps: TagSweeps
-  readonly tagInvalidator: TagInvalidator
-  /** The queue of requests that scan partitions for keys. Scans are slow, so tag invalidations have another queue. */
-  readonly keySearches: Searches
-  /** The regions that are replicated between this cluster and other sites. */
-  readonly sites: Links
-  readonly curves: HitCurves
-  readonly imports: Imports
-  /** The queue that applies changes from other sites to many partitions, in the order of their arrival. */
-  readonly importSearches: Searches
-  readonly tagStream: TagStream
-  readonly fillLeases: FillLeases
-  /** Tracks which keys clients hold in their near caches. */
-  readonly tracker: NearCacheTracker
-  readonly trackingGuard: TrackingGuard
-  /** Changes of coherent regions whose invalidations some near caches have not acknowledged yet. */
-  readonly unacknowledged: UnacknowledgedChanges
-  readonly locks: Locks
-  readonly primary: Primary
-  readonly proposals: ChangeBatcher
-  readonly failover: Failover
+  readonly #proposals: ChangeBatcher
+  readonly #failover: Failover
   readonly #primaryMoves: PrimaryMoves
   readonly #failureTimes: FailureTimes
   readonly #peerActivity: PeerActivity
   readonly #silenceWatch: SilenceWatch
-  readonly roles: Roles
-  readonly spares: SpareCopies
-  readonly contentCheck: ContentCheck
-  readonly syncs: SyncSource
-  readonly antiEntropy: AntiEntropy
+  readonly #roles: Roles
   readonly #receiverParts: LogReceiverParts
   readonly #fence: EpochFence
   readonly #followerServices: FollowerServices
   readonly #followerAnswers: FollowerAnswers
-  /**
-   * Detects that this node is isolated from the cluster. An isolated node answers only reads that accept stale values.
-   */
-  readonly selfFencing: SelfFencing
   readonly #timers: Timer[]
-  /** Enforces the deadlines of responses, loads and lock requests. It runs only while some of them wait. */
+  /** Enforces the deadlines of responses and other waits. It runs only while some of them wait. */
   readonly #deadlineTimer: SleepingTimer
   readonly #idleness = new Idleness()
   #heartbeatCount = 0
 
   constructor(ports: ReplicatorPorts, options: ReplicationOptions) {
-    const {
-      engine,
-      clock,
-      scheduler,
-      memory,
-      log: logger,
-      brokenRules,
-      work = new WorkScheduler(clock, scheduler),
-    } = ports
+    const { engine, clock, scheduler, work, memory, log: logger, features, brokenRules } = ports
+    this.#features = features
     this.#engine = engine
     const cluster = ports.cluster ?? staticCluster(() => clock.monotonicMs())
     const selfFencingAfterMs = options.selfFencingAfterMs ?? SELF_FENCING_AFTER_MS
@@ -233,30 +217,14 @@ export class Replicator {
     const faults = new ReplicaFaults(
       logger,
       topology,
-      (learner, why) => this.syncs.restartSession(learner, why),
+      (learner, why) => this.catchUp.syncs.restartSession(learner, why),
       (difference) => {
         this.#idleness.recordActivity()
         ports.differed?.(difference)
       },
     )
-    const fillLeases = new FillLeases(
-      engine,
-      clock,
-      brokenRules,
-      () => this.#deadlineTimer.wake(),
-      new PassedValues(memory.limitBytes),
-    )
-    const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
-    const tracker = new NearCacheTracker(unacknowledged, brokenRules)
-    this.sites = new Links(engine, clock, replicas)
-    const curves = new HitCurves(engine, clock, regions, memory.limitBytes)
-    this.curves = curves
-    const state: NodeState = {
-      curves,
-      links: this.sites,
-      tracker,
-      unacknowledged,
-      fillLeases,
+    const state = {
+      features,
       engine,
       clock,
       scheduler,
@@ -286,7 +254,7 @@ export class Replicator {
       options.valueBytesMax,
       (bytes) => this.room.reserveForValue(bytes),
     )
-    const applier = new Applier(engine, operations, regions, { fillLeases, tracker, curves }, brokenRules)
+    const applier = new Applier(state)
     const { backlogBytes, clearedPerTurn, mediumBytesMax } = options
     const { maintenance } = ports
     const log = new ReplicationLog({
@@ -300,11 +268,9 @@ export class Replicator {
     })
     const stamps = new FrameStamps()
     const shipping = new LogShipping({ ...state, log, stamps })
-    this.work = work
     this.largeValuesOut = largeValuesOut
     this.largeValuesIn = largeValuesIn
     this.log = log
-    this.reservedRemovals = applier.reservedRemovals
     this.shipping = shipping
     this.#useReports = new UseReports(state, shipping)
 
@@ -332,7 +298,6 @@ export class Replicator {
     this.selfFencing = selfFencing
     const { removed, uncompress } = ports
     const clearSteps = new ClearSteps({ ...state, applier, log, shipping, memoryQuotas })
-    const tagSweeps = new TagSweeps({ ...state, log, shipping, memoryQuotas })
     const expiryAndEviction = new ExpiryAndEviction({
       ...state,
       log,
@@ -340,44 +305,34 @@ export class Replicator {
       room,
       memoryQuotas,
       clearSteps,
-      tagSweeps,
       removed,
     })
-    const atomic = new AtomicGroup({ ...state, uncompress, limits: options, notes: log.notes })
-    const writeParts = { log, shipping, outcomes, reads, selfFencing, atomic, expiryAndEviction, tagSweeps }
+    const atomic = new AtomicGroup({ ...state, uncompress, limits: options })
+    const deciderParts = { ...state, applier, log, shipping, atomic, expiryAndEviction, clearSteps }
+    const primaryParts = {
+      ...deciderParts,
+      decider: new WriteDecider(deciderParts),
+      outcomes,
+      reads,
+      selfFencing,
+    }
+    this.parts = {
+      ...primaryParts,
+      memoryQuotas,
+      largeValues: largeValuesOut,
+      expireSoon: () => this.#deadlineTimer.wake(),
+    }
+    this.primary = new Primary(primaryParts)
     this.stages = new WriteStages(largeValuesOut, log, shipping)
     this.reads = reads
     this.expiryAndEviction = expiryAndEviction
-    this.tagSweeps = tagSweeps
-    this.tagInvalidator = new TagInvalidator({ ...state, ...writeParts })
-    this.keySearches = new Searches({ ...state, ...writeParts })
-    this.imports = new Imports({ ...state, ...writeParts, clearSteps, limits: options })
-    this.importSearches = new Searches({ ...state, ...writeParts })
-    this.tagStream = new TagStream({ ...state, ...writeParts })
-    this.fillLeases = fillLeases
-    this.tracker = tracker
-    this.unacknowledged = unacknowledged
-    this.trackingGuard = new TrackingGuard({ ...state, reads })
-    const pendingWrites = new PendingWrites({ ...state, ...writeParts, largeValues: largeValuesOut })
     this.#clearSteps = clearSteps
-    this.primary = new Primary({
-      ...state,
-      applier,
-      ...writeParts,
-      clearSteps,
-      pendingWrites,
-      imports: this.imports,
-    })
-    const locks = new Locks({ ...state, ...writeParts, expireSoon: () => this.#deadlineTimer.wake() })
-    this.locks = locks
 
     // Roles
     const grants = new LeaseGrants(LEASE_MS)
     const follower = new LogFollower({ ...state, applier, largeValues: largeValuesIn, log })
     const proposals = new ChangeBatcher(scheduler, (change) => cluster.propose(change))
     const { replicaTimeoutMs } = options
-    const savedLogs = new SavedLogs(state, log.backlog, applier.reservedRemovals)
-    this.savedLogs = savedLogs
     const failover = new Failover({
       ...state,
       cluster,
@@ -386,20 +341,15 @@ export class Replicator {
       shipping,
       selfFencingAfterMs,
       replicaTimeoutMs,
-      locks,
-      notes: log.notes,
-      savedLogs,
     })
-    const moves = new PrimaryMoves(state, proposals, shipping, tracker, unacknowledged)
+    const moves = new PrimaryMoves(state, proposals, shipping)
     const spares = new SpareCopies(state)
     this.spares = spares
     const roles = new Roles({
       ...state,
       spares,
-      savedLogs,
       shipping,
       reads,
-      locks,
       failover,
       moves,
       grants,
@@ -412,10 +362,10 @@ export class Replicator {
       askAgainMs: this.#failureTimes.askAgainMs,
     })
     this.#silenceWatch = silence
-    this.proposals = proposals
-    this.failover = failover
+    this.#proposals = proposals
+    this.#failover = failover
     this.#primaryMoves = moves
-    this.roles = roles
+    this.#roles = roles
 
     // Copying and comparing replicas
     const antiEntropy = new AntiEntropy({ ...state, shipping, proposals })
@@ -428,9 +378,7 @@ export class Replicator {
       shipping,
     })
     const contentCheck = new ContentCheck({ ...state, shipping })
-    this.contentCheck = contentCheck
-    this.syncs = syncs
-    this.antiEntropy = antiEntropy
+    this.catchUp = { syncs, contentCheck, antiEntropy }
 
     // Requests and answers of other nodes
     this.#receiverParts = { ...state, follower, receivers, grants }
@@ -481,12 +429,17 @@ export class Replicator {
 
   /** Whether there is nothing to do but heartbeats, and all linked peers answer them. */
   get isIdle(): boolean {
-    return this.#idleness.isIdle(this.work.quietMs)
+    return this.#idleness.isIdle(this.parts.work.quietMs)
   }
 
   /** The number of large values that were transferred ahead of a write or a partition copy, and are not stored yet. */
   get stagedValues(): number {
     return this.largeValuesIn.stageCount + this.largeValuesOut.stageCount - this.log.stageCount
+  }
+
+  /** The number of completed takeovers. */
+  get takeovers(): number {
+    return this.#failover.takeovers
   }
 
   get backlog(): Backlog {
@@ -507,17 +460,18 @@ export class Replicator {
     this.#peerActivity.adopt(previous, topology)
     const regionIds = this.#regions.ids
     this.#regions.adopt(topology)
-    if (topology.regions !== previous?.regions) this.sites.adopt(topology)
+    if (topology.regions !== previous?.regions)
+      this.#features.regionsChanged(
+        topology,
+        [...regionIds].filter((id) => this.#regions.get(id) === undefined),
+      )
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
     this.#engine.uses.areReported = isSupported(topology, 'useTimes')
-    if (regionIds !== this.#regions.ids)
-      for (const regionId of regionIds)
-        if (this.#regions.get(regionId) === undefined) this.tracker.onRegionDropped(regionId)
     this.shipping.adopt(previous, topology, self)
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.
       if (record === previous?.partitions[partition] && !hasNewIndex) return
-      this.roles.adopt(
+      this.#roles.adopt(
         record,
         previous?.partitions[partition],
         partition,
@@ -528,7 +482,7 @@ export class Replicator {
       )
     })
     this.#replicas.rebuildLists()
-    this.sites.onRolesChanged()
+    this.#features.rolesChanged()
     this.room.divide()
     this.shipping.flushSoon()
     this.#silenceWatch.onTopologyChange()
@@ -557,12 +511,6 @@ export class Replicator {
           replica.commitSequence >= sequence ||
           this.shipping.availableReplicaCount(replica) < replica.quorum,
       )
-  }
-
-  /** Keeps all copies and logs for the last snapshot of a stopping node, whatever roles it loses (R167). */
-  retainForSnapshot(): void {
-    this.spares.retainAll()
-    this.savedLogs.rememberPrimaries()
   }
 
   /** The time of the replica's partition, in whole milliseconds. */
@@ -636,7 +584,9 @@ export class Replicator {
     const replica = this.#replicas.get(partition)
     if (!this.#peerActivity.isSteady(node, this.#clock.monotonicMs())) return false
     return (
-      replica !== undefined && !this.sites.mustStayPrimary(replica) && this.#primaryMoves.begin(replica, node)
+      replica !== undefined &&
+      !this.#features.logExport.mustStayPrimary(replica) &&
+      this.#primaryMoves.begin(replica, node)
     )
   }
 
@@ -659,20 +609,14 @@ export class Replicator {
     this.#replicas.close()
     this.selfFencing.close()
     this.shipping.close()
-    this.failover.close()
+    this.#failover.close()
     this.#silenceWatch.close()
-    this.syncs.close()
-    this.proposals.close()
+    this.catchUp.syncs.close()
+    this.#proposals.close()
     this.#primaryMoves.close()
     this.spares.close()
-    this.tagInvalidator.close()
-    this.keySearches.close()
-    this.importSearches.close()
+    this.#features.close()
     this.reads.close()
-    this.fillLeases.close()
-    this.locks.close()
-    this.unacknowledged.close()
-    this.tagSweeps.close()
     this.#useReports.close()
     this.#clearSteps.close()
     const error = new CacheError(
@@ -691,9 +635,8 @@ export class Replicator {
     const nowMs = this.#clock.monotonicMs()
     const hasPendingResponses = this.#replicas.expire(nowMs)
     this.reads.expire(nowMs)
-    const hasPendingLoads = this.fillLeases.expire()
-    const hasLockWaiters = this.locks.expire()
-    return hasPendingResponses || hasPendingLoads || hasLockWaiters || this.reads.waiting > 0
+    const hasOtherWaits = this.#features.expireWaits()
+    return hasPendingResponses || hasOtherWaits || this.reads.waiting > 0
   }
 
   /** Forgets idle sessions, and processes that have left the cluster. */
@@ -702,7 +645,7 @@ export class Replicator {
     const topology = this.#topology.current
     topology?.nodes.forEach((_, node) => {
       if (!isVacant(topology, node)) return
-      this.syncs.forgetPeer(node)
+      this.catchUp.syncs.forgetPeer(node)
       this.largeValuesOut.forgetPeer(node)
     })
   }
@@ -711,9 +654,7 @@ export class Replicator {
     const isHeartbeatMissed = this.shipping.isAnySilent(
       Math.min(1.5 * HEARTBEAT_MS, this.#options.replicaTimeoutMs),
     )
-    // Near caches drop their entries when the primary's lease ends. A node that tracks keys therefore never idles, so
-    // that every heartbeat renews its leases.
-    if (isHeartbeatMissed || this.tracker.partitions.size > 0) this.#idleness.recordActivity()
+    if (isHeartbeatMissed || this.#features.needsHeartbeats) this.#idleness.recordActivity()
     this.#idleness.check(this.#clock.monotonicMs(), this.backlog.end)
   }
 
@@ -727,20 +668,19 @@ export class Replicator {
     if (isIdle) this.shipping.idleHeartbeat()
     else this.shipping.heartbeat(this.#options.replicaTimeoutMs)
     if (isIdle && visitsPartitions) this.shipping.askAgain()
-    this.failover.tick(visitsPartitions ? primaries : [])
+    this.#failover.tick(visitsPartitions ? primaries : [])
     this.#fence.answerPostponed()
-    this.syncs.tick()
+    this.catchUp.syncs.tick()
     this.spares.freeSoon()
     if (visitsPartitions) {
-      this.antiEntropy.tick(
+      this.catchUp.antiEntropy.tick(
         primaries,
         this.#heartbeatCount === 0 ? HEARTBEATS_PER_COMPARISON * HEARTBEAT_MS : 0,
       )
       this.log.recallStages()
       this.room.divide()
-      this.tagSweeps.tick()
     }
-    this.locks.tick()
+    this.#features.heartbeat(visitsPartitions)
     this.expiryAndEviction.clearDroppedRegions(this.#regions.droppedRegionIds(), primaries)
     if (visitsPartitions) for (const replica of primaries) this.#clearSteps.add(replica)
   }

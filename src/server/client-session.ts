@@ -7,6 +7,7 @@
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import { callerOf } from '../kernel/memory/shares.ts'
+import type { RefusalLog } from '../kernel/refusal-log.ts'
 import { isLimitCode } from '../kernel/refusal-log.ts'
 import type { Timer } from '../kernel/scheduler.ts'
 import type { Audit } from '../security/audit.ts'
@@ -44,6 +45,7 @@ import { TopologyPush } from './topology-push.ts'
 export interface SessionPorts extends RunnerPorts {
   readonly incarnation: string
   readonly audit: Audit
+  readonly refusals: RefusalLog
   readonly callers: Callers
   readonly relay: RelayPort
   /** Whether the node has lately reached a majority of the voters. */
@@ -103,8 +105,8 @@ export class ClientSession implements FrameHandler {
       requiresAuthentication: ports.callers.requiresAuthentication,
       identity: () => this.identity,
       table: () => ports.dataPlane()?.access,
-      // The near cache may hold entries that the caller may no longer read, so the client has to empty it.
-      onPermissionsChanged: () => this.#runner?.near.feed?.end(),
+      // The client may hold copies of entries that it may no longer read.
+      onPermissionsChanged: () => this.#runner?.features.copies?.feed.end(),
     })
     this.#openedMs = ports.clock.monotonicMs()
     this.#topologyPush = new TopologyPush(stream, ports)
@@ -330,7 +332,7 @@ export class ClientSession implements FrameHandler {
   #receive(body: Uint8Array): void {
     // If the node serves again, an active client learns it now instead of at the next `sweep`.
     if (this.#isRefusing === true) this.#sendRefusingState()
-    this.#runner?.near.feed?.onFrame()
+    this.#runner?.features.copies?.feed.onFrame()
     if (body[0] === FrameType.token) this.#caller.renew(decodeToken(new ByteReader(body, 1)))
     else if (body[0] === FrameType.locate) this.#relay.answer(body, true)
     else if (body[0] === FrameType.refused)
@@ -343,7 +345,7 @@ export class ClientSession implements FrameHandler {
 
   #logRefusal({ code, message }: CacheError): void {
     const { address } = this.#remote
-    if (isLimitCode(code)) this.#ports.calls.refusals.report('a client stream', { code, message }, address)
+    if (isLimitCode(code)) this.#ports.refusals.report('a client stream', { code, message }, address)
     else
       this.#ports.log.warn('a client stream was refused', { code, reason: message, remoteAddress: address })
     if (code !== 'UNAUTHENTICATED' && code !== 'PERMISSION_DENIED') return

@@ -1,6 +1,6 @@
 /**
  * The parts of a node that exist once a topology is committed: its memory, its replicas, the dispatcher, and
- * maintenance (maintenance.ts).
+ * maintenance (maintenance.ts). features/features.ts builds a data plane together with its features.
  */
 
 import { ForeseenRing } from '../control/foreseen-ring.ts'
@@ -15,7 +15,7 @@ import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
+import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { Uncompress } from '../replication/primary/atomic-group.ts'
 import { Replicator, type ReplicatorPorts } from '../replication/replicator.ts'
 import type { ClusterPort } from '../replication/state/cluster/cluster-port.ts'
@@ -28,21 +28,16 @@ import type { NodeIndex, Topology } from '../topology/topology.ts'
 import { beginFrame, FrameType, finishFrame } from '../wire/frames.ts'
 import { AssumedWatermarks } from './assumed-watermarks.ts'
 import { Dispatcher } from './dispatcher.ts'
-import { LockRequests } from './lock-requests.ts'
+import type { PlanePorts } from './feature-ports.ts'
 import { Maintenance } from './maintenance.ts'
-import { MessageHub } from './messages/message-hub.ts'
-import { PendingRequests } from './pending-requests.ts'
 import { RegionCounters } from './region-counters.ts'
 import { ScanRequests } from './scan-requests.ts'
-import { SearchRequests } from './search-requests.ts'
-import { SiteRequests } from './sites/site-requests.ts'
 import { UploadBudget } from './uploads.ts'
-import { Watches } from './watches.ts'
 
 export interface DataPlanePorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  readonly work?: WorkScheduler
+  readonly work: WorkScheduler
   readonly log: Log
   readonly memory: MemoryAccount
   readonly uncompress: Uncompress
@@ -54,7 +49,8 @@ export interface DataPlanePorts {
   readonly brokenRules?: BrokenRules | undefined
 }
 
-export class DataPlane {
+export class DataPlane<Features extends PlanePorts = PlanePorts> {
+  readonly features: Features
   readonly clusterId: string
   #topology: Topology
   /** Encoded on first use, once for all clients. */
@@ -66,14 +62,7 @@ export class DataPlane {
   readonly replicator: Replicator
   readonly dispatcher: Dispatcher
   readonly assumedWatermarks: AssumedWatermarks
-  readonly messages: MessageHub
-  readonly watches: Watches
-  readonly locks: LockRequests
   readonly scans: ScanRequests
-  readonly searches: SearchRequests
-  /** Lists the write-behinds that have not reached the database. */
-  readonly pending: PendingRequests
-  readonly sites: SiteRequests
   /** The access rules of the cluster. */
   readonly access: AccessTable = new AccessTable()
   readonly counters: RegionCounters = new RegionCounters()
@@ -86,19 +75,15 @@ export class DataPlane {
   readonly #foreseenRing: ForeseenRing
   #selfIndex: NodeIndex
 
-  /** @param self this node's position in the topology, or −1 if it has no role. */
-  constructor(topology: Topology, self: NodeIndex, ports: DataPlanePorts) {
+  /**
+   * @param self this node's position in the topology, or −1 if it has no role
+   * @param features are not used before `start`, so they may still be under construction
+   */
+  constructor(topology: Topology, self: NodeIndex, ports: DataPlanePorts, features: Features) {
     if (topology.hashKey === undefined) throw new CacheError('INTERNAL', 'a topology without its hash key')
     this.#ports = ports
-    const {
-      clock,
-      scheduler,
-      log,
-      memory,
-      uncompress,
-      options,
-      work = new WorkScheduler(clock, scheduler),
-    } = ports
+    const { clock, scheduler, work, log, memory, uncompress, options } = ports
+    this.features = features
     this.#topology = topology
     this.#selfIndex = self
     this.clusterId = topology.clusterId
@@ -120,6 +105,7 @@ export class DataPlane {
         clock,
         scheduler,
         work,
+        features,
         memory,
         log,
         uncompress,
@@ -146,12 +132,12 @@ export class DataPlane {
       Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8),
       memory,
     )
-    this.replicator.adopt(topology, self)
     this.#adoptAccessRules(topology)
     this.dispatcher = new Dispatcher(
       {
         engine: this.engine,
         replicator: this.replicator,
+        features,
         clock,
         counters: this.counters,
         nodeId: options.nodeId,
@@ -161,40 +147,8 @@ export class DataPlane {
       },
       new ByteWriter(4096),
     )
-    this.messages = new MessageHub({
-      replicator: this.replicator,
-      clock,
-      scheduler,
-      calls: ports.calls,
-      memoryLimitBytes: options.memoryLimitBytes,
-      primaryOf: (op, body) => this.dispatcher.channelPrimary(op, body),
-      brokenRules: ports.brokenRules,
-    })
-    this.watches = new Watches({
-      engine: this.engine,
-      replicator: this.replicator,
-      clock,
-      scheduler,
-      primaryOf: (op) => this.dispatcher.namedPrimary(op),
-    })
-    this.sites = new SiteRequests({
-      engine: this.engine,
-      replicator: this.replicator,
-      clock,
-      scheduler,
-      brokenRules: ports.brokenRules,
-      primaryOf: (op) => this.dispatcher.namedPrimary(op),
-    })
-    this.locks = new LockRequests({ replicator: this.replicator, clock, options })
     this.scans = new ScanRequests({
-      engine: this.engine,
-      replicator: this.replicator,
-      clock,
-      nodeId: options.nodeId,
-      brokenRules: ports.brokenRules,
-    })
-    this.searches = new SearchRequests(this.engine, this.replicator, clock, ports.brokenRules)
-    this.pending = new PendingRequests({
+      features,
       engine: this.engine,
       replicator: this.replicator,
       clock,
@@ -213,6 +167,11 @@ export class DataPlane {
       move: (partition, node) =>
         ports.cluster?.isStopping?.(node) !== true && this.replicator.movePrimary(partition, node),
     })
+  }
+
+  /** Takes on the roles of the first topology. */
+  start(): void {
+    this.replicator.adopt(this.#topology, this.#selfIndex)
   }
 
   get topology(): Topology {
@@ -300,25 +259,10 @@ export class DataPlane {
     }
   }
 
-  /**
-   * Ends the requests that wait for another client's action, such as an unlock. A stopping node refuses those actions,
-   * so the requests would wait in vain.
-   */
-  endWaits(): void {
-    this.replicator.locks.endWaits()
-    this.replicator.fillLeases.endWaits()
-    this.watches.endWaits()
-    this.messages.endWaits()
-    this.sites.endWaits()
-  }
-
   close(): void {
     this.maintenance.close()
     this.#handovers.close()
     this.#foreseenRing.close()
-    this.messages.handover.close()
-    this.watches.close()
-    this.sites.close()
     this.replicator.close()
   }
 }

@@ -11,7 +11,7 @@ import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/eng
 import type { Clock } from '../kernel/clock.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { findPendingRecord } from '../replication/state/regions/pending-records.ts'
+import { findPendingRecord } from '../replication/state/regions/hidden-regions.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { Codec, Flag, type Operation, ReadCode, tagRanges } from '../wire/operations.ts'
 

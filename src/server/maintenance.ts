@@ -65,7 +65,6 @@ export class Maintenance {
   /** Begins what is due. Call it periodically, because entries expire and memory runs short without any change. */
   run(): void {
     this.#parts.engine.trim()
-    this.#parts.replicator().curves.tick()
     for (const chore of this.#chores) chore.wake()
   }
 

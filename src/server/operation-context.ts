@@ -6,7 +6,6 @@ import type { OutcomeSink } from '../replication/state/clients/outcome.ts'
 import type { ClientName } from '../wire/locks.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { CallerAccess } from './caller-access.ts'
-import type { MessageOutbox } from './messages/message-outbox.ts'
 
 /** Sends the client the values that are too large to be copied into a result. */
 export interface LargeResults {
@@ -47,7 +46,6 @@ export interface OperationContext {
   /** The client's name and address, as shown to operators. */
   readonly client: ClientName
   readonly access: CallerAccess
-  readonly outbox: MessageOutbox
   /** Returns the upload that the operation names. @throws CacheError if it was refused */
   takeUpload(op: Operation): LargeValue | Uint8Array
 }

@@ -26,20 +26,16 @@ import { Status, writeErrorResult, writeResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import type { CallerAccess } from './caller-access.ts'
 import type { DataPlane } from './data-plane.ts'
+import type { CallObserver, StreamPorts } from './feature-ports.ts'
 import { FollowedRequests } from './followed-requests.ts'
-import type { CallMonitor } from './inspection/call-monitor.ts'
-import { CallTimer } from './inspection/call-timer.ts'
-import { TracedCalls } from './inspection/traced-calls.ts'
-import { MessageOutbox } from './messages/message-outbox.ts'
-import type { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
 import { RequestQueue } from './request-queue.ts'
 import { ResponseWriter } from './response-writer.ts'
 import { route, type SessionHandlers } from './route.ts'
 import type { SendScheduler } from './send-scheduler.ts'
-import { SessionNearCache } from './session-near.ts'
 import { SessionResults } from './session-results.ts'
 import { SessionWrites } from './session-writes.ts'
+import { TracedCalls } from './traced-calls.ts'
 import { UploadedWrites } from './uploaded-writes.ts'
 
 export interface RunnerPorts {
@@ -49,7 +45,8 @@ export interface RunnerPorts {
   readonly options: NodeOptions
   readonly work: WorkScheduler
   readonly sends: SendScheduler
-  readonly calls: CallMonitor
+  /** Creates the features' part of a stream. */
+  openFeatures(connection: EstablishedStream, responses: ResponseWriter): StreamPorts
   readonly brokenRules?: BrokenRules | undefined
   /** Undefined until a topology is committed. */
   dataPlane(): DataPlane | undefined
@@ -94,8 +91,8 @@ const OPERATION_MS_MIN = 0.0005
 const NO_BODY = new Uint8Array(0)
 
 export class RequestRunner implements SessionHandlers {
-  readonly calls: CallTimer
-  readonly near: SessionNearCache
+  readonly features: StreamPorts
+  readonly calls: CallObserver
   readonly #ports: RunnerPorts
   readonly #connection: EstablishedStream
   readonly #stream: FrameStream
@@ -103,8 +100,6 @@ export class RequestRunner implements SessionHandlers {
   /** Whether long work makes way for the stream's requests. Large values and restores are long work themselves. */
   readonly #hasCalls: boolean
   readonly #defaultTimeoutMs: number
-  /** The client's name, or else its host. */
-  readonly #clientName: string
   readonly #access: CallerAccess
   readonly #requests: RequestQueue
   readonly #responses: ResponseWriter
@@ -115,8 +110,6 @@ export class RequestRunner implements SessionHandlers {
   readonly #results: SessionResults
   readonly #writes: SessionWrites
   readonly #uploadedWrites: UploadedWrites
-  /** Messages of the channels that the client has subscribed to. */
-  readonly #messages: MessageOutbox
   readonly #followedRequests = new FollowedRequests()
   /**
    * False if the current write must take effect after an earlier write that was not logged. The current write may then
@@ -150,18 +143,13 @@ export class RequestRunner implements SessionHandlers {
     this.#isBulk = hello.lane === 'bulk'
     this.#hasCalls = !this.#isBulk && (stream.isNetwork === true || hello.clientName !== RESTORE_CLIENT)
     this.#defaultTimeoutMs = hello.timeoutMs
-    this.#clientName = hello.clientName || host
     this.#access = access
     this.#slice = new StreamSlice(work, 'batches', () => this.runQueue())
-    this.calls = new CallTimer({
-      monitor: ports.calls,
-      address,
-      name: this.#clientName,
-      dataPlane: () => ports.dataPlane(),
-    })
     this.#requests = new RequestQueue(options.operationsMax)
     this.#requests.op.clientVersion = connection.version
-    this.#responses = new ResponseWriter(stream, sends, () => this.#messages.flush())
+    this.#responses = new ResponseWriter(stream, sends, () => this.features.flush())
+    this.features = ports.openFeatures(connection, this.#responses)
+    this.calls = this.features.calls
     this.#out = this.#responses.results
     this.#tracedCalls = new TracedCalls(clock, this.#out)
     this.#results = new SessionResults({
@@ -174,8 +162,6 @@ export class RequestRunner implements SessionHandlers {
       runner: this,
     })
     this.#writes = new SessionWrites(clock, this.#results, host, hello.session)
-    this.near = new SessionNearCache(ports, access, this.#responses)
-    this.#messages = new MessageOutbox(stream, sends, host)
     this.#context = {
       op: this.#requests.op,
       body: NO_BODY,
@@ -187,10 +173,9 @@ export class RequestRunner implements SessionHandlers {
       largeResults: this.#results,
       results: this.#out,
       sink: this.#results.readSink,
-      stream: this,
+      stream: this.features,
       client: { name: hello.clientName, address },
       access,
-      outbox: this.#messages,
       takeUpload: (op) => this.#uploadedWrites.take(op),
     }
     this.#uploadedWrites = new UploadedWrites({
@@ -248,7 +233,7 @@ export class RequestRunner implements SessionHandlers {
         return
       case FrameType.request: {
         const nowMs = this.#ports.clock.monotonicMs()
-        const arrivedMs = this.#ports.calls.stallDetector.recordArrival(nowMs)
+        const arrivedMs = this.calls.recordArrival(nowMs)
         if (this.#requests.isEmpty && !this.#isBusy) {
           this.#requests.borrow(body, arrivedMs)
           this.#beginRequest()
@@ -265,28 +250,14 @@ export class RequestRunner implements SessionHandlers {
       case FrameType.cancel:
         this.#cancel(new ByteReader(body, 1))
         return
-      case FrameType.used: {
-        const plane = this.#ports.dataPlane()
-        if (plane !== undefined)
-          this.near.onHitReport(
-            plane,
-            new ByteReader(body, 1),
-            this.#clientName,
-            this.#requests.op.clientVersion,
-          )
-        return
-      }
-      case FrameType.noticesAck:
-        this.near.feed?.onAcknowledgement(new ByteReader(body, 1).varint())
-        return
       default:
-        throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)
+        this.features.receive(body)
     }
   }
 
   onDrain(): void {
     this.#results.downloads.drained()
-    this.#messages.drained()
+    this.features.onDrain()
     this.runQueue()
   }
 
@@ -340,18 +311,9 @@ export class RequestRunner implements SessionHandlers {
     this.#isClosed = true
     this.#countUnsent()
     this.#results.close()
-    this.calls.close()
     this.#requests.clear()
     this.#uploadedWrites.close()
-    this.#messages.close()
-    this.#ports.dataPlane()?.messages.removeStream(this.#messages)
-    this.near.feed?.close()
-    this.#ports.dataPlane()?.replicator.fillLeases.endClientLeases(this)
-    this.#ports.dataPlane()?.replicator.locks.onClientDisconnected(this)
-  }
-
-  nearFeed(plane: DataPlane): NearFeed | undefined {
-    return this.#isBulk ? undefined : this.near.feedFor(this.#context.op, this.#context.body, plane)
+    this.features.close()
   }
 
   readAndRecord(plane: DataPlane): void {
@@ -366,10 +328,6 @@ export class RequestRunner implements SessionHandlers {
     if (effect === 'notExecuted') this.#askToResend(requestId)
     else if (effect === 'unchanged') this.#followedRequests.recordUnlogged(requestId, effect)
     else if (effect === 'postponed') this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
-  }
-
-  widen(): void {
-    this.#stream.widen?.('far')
   }
 
   uploadedWrite(plane: DataPlane): void {
@@ -434,7 +392,7 @@ export class RequestRunner implements SessionHandlers {
         case FrameType.upload:
           this.#receiveChunk(requests.reader)
           break
-        default:
+        case FrameType.uploadDrop:
           while (requests.hasNext) this.#uploadedWrites.drop(requests.reader.uint32())
       }
     }
@@ -479,9 +437,9 @@ export class RequestRunner implements SessionHandlers {
         continue
       }
       if (specOf(op.opcode).keepsFrame) requests.copyIfBorrowed()
-      this.near.feed?.deferNotices()
+      this.features.copies?.feed.deferNotices()
       this.#execute(op, requests.body ?? NO_BODY, requestId)
-      this.near.feed?.releaseNotices()
+      this.features.copies?.feed.releaseNotices()
       if (specOf(op.opcode).isSlow || this.#ports.work.uncheckedRemovals >= STEP_ENTRIES)
         this.#slice.check(OPERATION_MS_MIN)
       if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= CONGESTED_CREDIT_BYTES)
@@ -505,12 +463,7 @@ export class RequestRunner implements SessionHandlers {
     // An idle session must not keep its last frame in memory.
     context.body = NO_BODY
     this.#requests.finish()
-    // The response assures the client that it was notified of every change, and renews the lease of its near cache.
-    // So check first that this node can still promise that.
-    if (this.near.feed !== undefined) {
-      this.#ports.dataPlane()?.replicator.trackingGuard.checkLeases()
-      this.near.feed.renewLease()
-    }
+    this.features.copies?.beforeResponse()
     this.#responses.flush(this.#requests.frameNumber)
     afterResponse?.()
     if (endedMs !== undefined) this.calls.onExecuted(op, body, requestId, undefined, false, endedMs)

@@ -12,12 +12,12 @@ import { Glob } from '../kernel/glob/glob.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { StreamSlice } from '../kernel/timing/stream-slice.ts'
 import { STEP_MS_MIN } from '../kernel/timing/work-scheduler.ts'
-import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { Flag, Operation, ReadCode } from '../wire/operations.ts'
+import type { PlanePorts } from './feature-ports.ts'
 import type { OperationContext } from './operation-context.ts'
 import { ReplicaAccess, unknownRegion } from './replica-access.ts'
 
@@ -42,6 +42,7 @@ interface Page {
 }
 
 export interface ScanRequestsPorts {
+  readonly features: PlanePorts
   readonly engine: Engine
   readonly replicator: Replicator
   readonly clock: Clock
@@ -65,7 +66,7 @@ export class ScanRequests {
   constructor(ports: ScanRequestsPorts) {
     this.#ports = ports
     this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
-    this.#slice = new StreamSlice(ports.replicator.work, 'scan', () => this.#run())
+    this.#slice = new StreamSlice(ports.replicator.parts.work, 'scan', () => this.#run())
     this.#confirmsPages = isRuleEnabled(ports.brokenRules, 'scan-page-confirmed')
   }
 
@@ -96,7 +97,7 @@ export class ScanRequests {
       (op.flags & Flag.stale) !== 0 && op.readKind === ReadCode.linearizable && this.#confirmsPages
     const pageSink =
       needsConfirmation && this.#replicas.isCoherent(op)
-        ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
+        ? this.#ports.features.clientCopies.delayWrite(sink, replica.partition, undefined)
         : sink
     const outcome = new Outcome(pageSink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     const request = Object.assign(new Operation(), op, { partitionEpoch: replica.partitionEpoch })
@@ -191,10 +192,7 @@ export class ScanRequests {
 
   /** A scan that includes stale entries also lists the keys that are being loaded, so that they can be invalidated. */
   #listLoads(page: Page, fromHash: number): void {
-    for (const { hash, key } of this.#ports.replicator.fillLeases.keysBeingLoaded(
-      page.op.partition,
-      page.op.regionId,
-    )) {
+    for (const { hash, key } of this.#ports.features.expectedKeys(page.op.partition, page.op.regionId)) {
       if (hash >>> 0 < fromHash || hash >>> 0 >= page.nextHash || !page.isWanted(key, 0, key.length)) continue
       this.#keys.blob(key)
       page.count++

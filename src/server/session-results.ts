@@ -12,15 +12,15 @@ import { Opcode } from '../wire/operations.ts'
 import { Status, writeErrorResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import { Downloads } from './downloads.ts'
-import type { CallTimer } from './inspection/call-timer.ts'
-import type { TracedCalls } from './inspection/traced-calls.ts'
+import type { CallObserver } from './feature-ports.ts'
 import type { LargeResults } from './operation-context.ts'
 import type { ResponseWriter } from './response-writer.ts'
+import type { TracedCalls } from './traced-calls.ts'
 
 export interface SessionResultsParts {
   readonly stream: FrameStream
   readonly responses: ResponseWriter
-  readonly calls: CallTimer
+  readonly calls: CallObserver
   readonly traced: TracedCalls
   readonly isBulk: boolean
   /** The largest value that is attached to a result instead of being sent on a bulk stream. */
@@ -60,7 +60,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
   readonly #parts: SessionResultsParts
   readonly #responses: ResponseWriter
   readonly #out: ByteWriter
-  readonly #callTimer: CallTimer
+  readonly #callTimer: CallObserver
   #isClosed = false
 
   constructor(parts: SessionResultsParts) {

@@ -16,8 +16,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
-import type { Scheduler } from '../kernel/scheduler.ts'
-import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
+import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { readUses } from '../kernel/uses.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
@@ -51,8 +50,7 @@ export interface SnapshotLibraryPorts {
   readonly store: SnapshotStore
   readonly compression: Compression
   readonly clock: Clock
-  readonly scheduler: Scheduler
-  readonly work?: WorkScheduler
+  readonly work: WorkScheduler
   readonly random: Random
   readonly log: Log
   /**
@@ -553,8 +551,7 @@ export class SnapshotLibrary {
   }
 
   #pace(options: PaceOptions): Pace {
-    const { clock, scheduler, work = new WorkScheduler(clock, scheduler) } = this.#ports
-    return new Pace(work, options)
+    return new Pace(this.#ports.work, options)
   }
 }
 

@@ -23,7 +23,7 @@
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { specOf } from './operation-specs.ts'
+import { isGroupable } from './operation-specs.ts'
 import {
   ConditionCode,
   Flag,
@@ -98,7 +98,7 @@ export function readAtomicMember(r: ByteReader, op: Operation): void {
       if ((op.flags & Flag.condition) === 0) return
       throw new CacheError('PROTOCOL_ERROR', 'a condition outside the checks of an atomic group')
     default:
-      if (specOf(op.opcode).isGroupable) return
+      if (isGroupable(op.opcode)) return
       throw new CacheError(
         'PROTOCOL_ERROR',
         `opcode 0x${op.opcode.toString(16)} can't be part of an atomic group`,

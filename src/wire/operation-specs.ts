@@ -75,8 +75,6 @@ export interface OperationSpec {
    * as tags, so such an operation can restrict access to the entry.
    */
   readonly setsTags: boolean
-  /** Whether the operation is allowed as a write in an atomic group. */
-  readonly isGroupable: boolean
   /** Whether the operation's running time depends on the stored data or on the subscriptions of other clients. */
   readonly isSlow: boolean
   /**
@@ -100,7 +98,6 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
     needsEntry: false,
     isConditional: false,
     setsTags: false,
-    isGroupable: false,
     isSlow: false,
     keepsFrame: true,
     withStore: 'refused',
@@ -114,8 +111,8 @@ const READ = { ...LENT, ...OF_ENTRY, result: 'answer' } as const
 const WRITE = { needs: ['write'], statistic: 'sets' } as const
 const SET = { ...WRITE, result: 'version', creates: true, isConditional: true, setsTags: true } as const
 const UPDATE = { needs: ['read', 'write'], statistic: 'sets', creates: true } as const
-const DELETE = { needs: ['delete'], statistic: 'deletes', isConditional: true, isGroupable: true } as const
-const ANSWER = { since: 4, result: 'answer', isGroupable: true } as const
+const DELETE = { needs: ['delete'], statistic: 'deletes', isConditional: true } as const
+const ANSWER = { since: 4, result: 'answer' } as const
 const SEARCH = { subject: 'some-keys', result: 'bytes', isSlow: true } as const
 const CHANNEL = { since: 4, subject: 'channel', isSlow: true } as const
 const ALLOWED = { withStore: 'allowed' } as const
@@ -136,7 +133,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   // clients must then wait for that caller.
   fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'], needsEntry: false }),
   lease: row('lease', { since: 2, needs: ['write'] }),
-  set: row('write', { ...SET, ...LENT, isGroupable: true }),
+  set: row('write', { ...SET, ...LENT }),
   setUploaded: row('uploaded-write', SET),
   fill: row('write', { ...FILL, ...LENT }),
   fillUploaded: row('uploaded-write', FILL),
@@ -145,7 +142,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   delete: row('write', { ...DELETE, ...OF_ENTRY, ...LENT, ...ALLOWED }),
   expire: row('write', { ...WRITE, ...OF_ENTRY }),
   touch: row('write', { ...WRITE, ...OF_ENTRY }),
-  increment: row('write', { ...UPDATE, ...LENT, result: 'float', isGroupable: true }),
+  increment: row('write', { ...UPDATE, ...LENT, result: 'float' }),
   getAndDelete: row('write', { ...DELETE, ...OF_ENTRY, ...ANSWER, needs: ['read', 'delete'] }),
   getAndTouch: row('write', { ...UPDATE, ...OF_ENTRY, ...ANSWER, creates: false, isConditional: true }),
   count: row('write', { ...UPDATE, ...LENT, ...ANSWER, isConditional: true }),
@@ -200,4 +197,12 @@ for (const [name, spec] of Object.entries(SPECS)) BY_OPCODE[Opcode[name as keyof
 /** Returns the properties of an opcode. An unknown opcode has the kind `none`. */
 export function specOf(opcode: number): OperationSpec {
   return BY_OPCODE[opcode] ?? SPECS.none
+}
+
+const GROUPABLE = ['set', 'delete', 'increment', 'count', 'getAndDelete', 'getAndTouch', 'rateLimit'] as const
+const GROUPABLE_OPCODES = new Set<number>(GROUPABLE.map((name) => Opcode[name]))
+
+/** Whether the operation may be a mutation in an atomic group. The type makes the compiler demand a decision for each. */
+export function isGroupable(opcode: number): opcode is (typeof Opcode)[(typeof GROUPABLE)[number]] {
+  return GROUPABLE_OPCODES.has(opcode)
 }

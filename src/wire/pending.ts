@@ -1,6 +1,6 @@
 /**
  * Definitions that clients and nodes share for pending records. A pending record is a write that the region's database
- * may not have yet (docs/internals/replication/stores.md). In results, a record is encoded like an entry, and a
+ * may not have yet (docs/internals/features/stores.md). In results, a record is encoded like an entry, and a
  * deletion has the codec `none`.
  */
 

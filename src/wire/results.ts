@@ -18,7 +18,7 @@
  * | set, setUploaded | version: two varints |
  * | store, amend, their uploaded forms, storeDeletion | version, varint: 1 if the pending records fill half of their limit |
  * | settle | version; `absent` when there was no such record |
- * | pending | see server/pending-requests.ts |
+ * | pending | see features/stores/pending-requests.ts |
  * | increment | f64: the counter's new value |
  * | getAndDelete, getAndTouch | codec:u8 value:blob; none if the operation had a condition |
  * | count | f64: the counter's new value, f64: milliseconds left or −1, u8: 1 if the counter is new |

@@ -1,5 +1,5 @@
 /**
- * The format of the changes that one site sends to another (docs/internals/sites.md).
+ * The format of the changes that one site sends to another (docs/internals/features/sites.md).
  *
  * A *stream* is the sequence of changes that a site makes in one partition of a region. Streams are numbered from 0
  * within the region. An additional stream, whose number equals the partition count, carries the site's tag

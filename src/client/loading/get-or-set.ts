@@ -1,6 +1,6 @@
 /**
  * `getOrSet` of one key. The key's primary gives one client of the whole cluster the lease to load a missing entry; the
- * others wait for its value, or get the stale one (docs/internals/replication/loading.md).
+ * others wait for its value, or get the stale one (docs/internals/features/loading.md).
  *
  * - A load is *new enough* for the calls that began before its lease was requested. They take its outcome, whether or
  *   not it can be stored, so no caller waits for more than two loads of its process (R159).

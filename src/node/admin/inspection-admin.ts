@@ -4,13 +4,13 @@
  */
 
 import { Freshness, NO_ENTRY } from '../../engine/engine.ts'
+import type { FullDataPlane } from '../../features/features.ts'
+import { BigKeys } from '../../features/inspection/big-keys.ts'
+import { requestsOf } from '../../features/inspection/hot-keys.ts'
+import { entryOf, maySee } from '../../features/inspection/key-lookup.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { joinedClient } from '../../observability/cluster/merged-inspection.ts'
 import type { Caller } from '../../security/audited-admin.ts'
-import type { DataPlane } from '../../server/data-plane.ts'
-import { BigKeys } from '../../server/inspection/big-keys.ts'
-import { requestsOf } from '../../server/inspection/hot-keys.ts'
-import { entryOf, maySee } from '../../server/inspection/key-lookup.ts'
 import type * as api from '../../wire/services/admin.ts'
 import { HOT_WINDOW_MS_MAX, type KeyMessage } from '../../wire/services/admin-inspection.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -105,10 +105,10 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
   }
 
   async listHitCurves(request: api.InspectionRequest): Promise<api.ListHitCurvesReply> {
-    const { topology, replicator } = this.#requireDataPlane()
+    const { topology, features } = this.#requireDataPlane()
     const curves = topology.regions
       .filter(this.#regionFilter(request))
-      .flatMap(({ regionId }) => replicator.curves.curve(regionId) ?? [])
+      .flatMap(({ regionId }) => features.curves.curve(regionId) ?? [])
       .sort((a, b) => b.reads - a.reads)
     return { nodeId: this.#node.options.nodeId, curves: curves.slice(0, limitOf(request)) }
   }
@@ -117,7 +117,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
     this.#bigKeys.close()
   }
 
-  #requireDataPlane(): DataPlane {
+  #requireDataPlane(): FullDataPlane {
     const plane = this.#node.dataPlane
     if (plane === undefined) throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     return plane

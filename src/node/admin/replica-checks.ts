@@ -124,7 +124,7 @@ export class ReplicaChecks implements NodeModule {
   async #verifyAsPrimary({ partition, fromHash }: VerifyReplicasRequest): Promise<VerifyReplicasReply> {
     const { dataPlane, ports } = this.#node
     if (dataPlane === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
-    const { contentCheck } = dataPlane.replicator
+    const { contentCheck } = dataPlane.replicator.catchUp
     const untilMs = ports.clock.monotonicMs() + STEP_MS
     let comparison = await contentCheck.compare(partition, fromHash)
     let { entries } = comparison

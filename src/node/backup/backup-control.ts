@@ -30,7 +30,7 @@ import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../..
 import type { Log } from '../../kernel/log.ts'
 import { type Random, randomHex } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { BackupStore } from '../../snapshot/backup-store.ts'
 import type { Compression } from '../../snapshot/compression.ts'
@@ -46,7 +46,7 @@ export interface BackupControlPorts {
   readonly bytesPerSecond: number
   readonly clock: Clock
   readonly scheduler: Scheduler
-  readonly work?: WorkScheduler
+  readonly work: WorkScheduler
   readonly random: Random
   readonly log: Log
   readonly observer: Observer
@@ -295,8 +295,8 @@ export class BackupControl implements ClusterBackups {
     { signal }: RunOptions<RestoreProgress>,
     work: (reader: BackupReader) => Promise<T>,
   ): Promise<T> {
-    const { clock, scheduler, compression } = this.#ports
-    const pace = new Pace(this.#ports.work ?? new WorkScheduler(clock, scheduler), {
+    const { compression } = this.#ports
+    const pace = new Pace(this.#ports.work, {
       workKind: 'backup',
       bytesPerSecond,
       ...(signal === undefined ? {} : { signal }),

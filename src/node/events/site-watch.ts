@@ -2,10 +2,10 @@
  * Turns the state of the replication from and to other sites (clusters) into metrics, events, and values for alerts.
  */
 
+import type { FullDataPlane } from '../../features/features.ts'
 import { durationText } from '../../kernel/text/figures.ts'
 import { SITE_COUNTS, SITE_EMPTIED, SITE_LAG, type SiteLink } from '../../observability/cluster/site-links.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
-import type { DataPlane } from '../../server/data-plane.ts'
 import {
   EMPTYING_CAUSES,
   LAGGING_MS,
@@ -26,8 +26,8 @@ export interface NodeLinks {
   readonly emptyings: readonly SiteEmptying[]
 }
 
-export function linksOf(plane: DataPlane | undefined): NodeLinks {
-  const sites = plane?.replicator.sites
+export function linksOf(plane: FullDataPlane | undefined): NodeLinks {
+  const sites = plane?.features.links
   return {
     links: sites?.status() ?? [],
     deliveries: sites?.deliveries() ?? [],

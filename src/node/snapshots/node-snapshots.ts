@@ -20,15 +20,16 @@
 
 import type { NodeCalls } from '../../control/node-calls.ts'
 import type { SnapshotOptions } from '../../control/node-options.ts'
+import type { FullDataPlane } from '../../features/features.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/timing/sleep.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import { CAN_WAIT, URGENT } from '../../kernel/timing/work-scheduler.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { Observer } from '../../observability/observer.ts'
-import type { DataPlane } from '../../server/data-plane.ts'
 import type { Compression } from '../../snapshot/compression.ts'
 import type { SkippedPartition, SnapshotManifest, SnapshotPosition } from '../../snapshot/manifest.ts'
 import { SnapshotLibrary } from '../../snapshot/snapshot-library.ts'
@@ -52,13 +53,14 @@ export interface SnapshotMedium {
 }
 
 export interface NodeSnapshotsPorts extends ShutdownHandoffPorts {
+  readonly work: WorkScheduler
   readonly medium: SnapshotMedium
   readonly nodeId: string
   readonly random: Random
   readonly observer: Observer
   readonly calls: Pick<NodeCalls, 'call' | 'serve'>
   readonly brokenRules?: BrokenRules | undefined
-  plane(): DataPlane | undefined
+  plane(): FullDataPlane | undefined
   /** Announces the unconfirmed partitions once loading is complete, and again whenever their number changes. */
   loaded(partitions: readonly LoadedPosition[]): void
 }
@@ -225,7 +227,9 @@ export class NodeSnapshots implements NodeModule {
     this.#isDrained = true
     if (this.#stopDeadlineMs === undefined) return undefined
     const { clock, scheduler } = this.#ports
-    this.#ports.plane()?.replicator.retainForSnapshot()
+    // The last snapshot needs all copies and logs, whatever roles the node loses (R167).
+    this.#ports.plane()?.replicator.spares.retainAll()
+    this.#ports.plane()?.features.savedLogs.rememberPrimaries()
     if (this.#handoff?.isPassedOn === true) {
       const waitMs = Math.min(TAKEOVER_WAIT_MS, Math.max(0, this.#stopDeadlineMs - clock.monotonicMs()) / 4)
       await within(scheduler, waitMs, leave(), () => {})
@@ -417,7 +421,7 @@ export class NodeSnapshots implements NodeModule {
   #missingData(): string | undefined {
     if (this.#skippedPartition)
       return `partition ${this.#skippedPartition.partition} is missing: ${this.#skippedPartition.reason}`
-    return this.#ports.plane()?.replicator.savedLogs.lossWarning
+    return this.#ports.plane()?.features.savedLogs.lossWarning
   }
 
   /**
@@ -448,7 +452,7 @@ export class NodeSnapshots implements NodeModule {
     const invalidationStamps = isRuleEnabled(this.#ports.brokenRules, 'snapshot-has-marks')
       ? plane.engine.invalidationStamps
       : undefined
-    const savesLogs = this.#isDrained && !plane.replicator.sites.isEmpty
+    const savesLogs = this.#isDrained && !plane.features.links.isEmpty
     const stop = (partition: number): SnapshotPosition['stop'] => shutdownStateOf(plane, partition)
     const source = {
       ...snapshotSourceOf(plane, isShutdown),
@@ -497,7 +501,7 @@ export class NodeSnapshots implements NodeModule {
    * Whether snapshots must pause. A new snapshot would lack the loaded data that is not confirmed yet, and would in
    * time replace the snapshot that has it.
    */
-  #mustPause(plane: DataPlane): boolean {
+  #mustPause(plane: FullDataPlane): boolean {
     const partitions = unconfirmedPartitions(plane).length
     const isPaused = partitions > 0
     if (isPaused && !this.#isPaused)
@@ -530,7 +534,7 @@ export class NodeSnapshots implements NodeModule {
 }
 
 /** The loaded partitions that nothing has touched since. */
-function unconfirmedPartitions(plane: DataPlane | undefined): LoadedPosition[] {
+function unconfirmedPartitions(plane: FullDataPlane | undefined): LoadedPosition[] {
   return [...(plane?.replicator.spares.complete ?? [])].flatMap(([partition, { epoch, sequence, source }]) =>
     source === 'snapshot' ? [{ partition, epoch, sequence }] : [],
   )

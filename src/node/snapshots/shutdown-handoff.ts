@@ -18,6 +18,7 @@
 import type { ControlPlane } from '../../control/control-plane.ts'
 import type { NodeCalls } from '../../control/node-calls.ts'
 import { type HandoffTarget, majorityStays, STOPPING_TOPIC } from '../../control/node-phases.ts'
+import type { FullDataPlane } from '../../features/features.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
@@ -25,7 +26,6 @@ import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
 import type { Liveness } from '../../membership/liveness.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
-import type { DataPlane } from '../../server/data-plane.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { KEPT_WAIT_MS } from '../../topology/kept-partitions.ts'
 import {
@@ -68,7 +68,7 @@ const SITE_STALL_LIMIT_MS = 10_000
 const LAST_COMMIT_WAIT_MS = 1000
 
 export class ShutdownHandoff {
-  readonly #plane: DataPlane
+  readonly #plane: FullDataPlane
   readonly #ports: ShutdownHandoffPorts
   readonly #begunMs: number
   readonly #timer: Timer
@@ -89,7 +89,7 @@ export class ShutdownHandoff {
   #hasGivenUpSites = false
 
   /** Starts the handoff at once. */
-  constructor(plane: DataPlane, ports: ShutdownHandoffPorts) {
+  constructor(plane: FullDataPlane, ports: ShutdownHandoffPorts) {
     this.#plane = plane
     this.#ports = ports
     this.#begunMs = ports.clock.monotonicMs()
@@ -343,7 +343,8 @@ export class ShutdownHandoff {
 
   /** The primary replicas with changes that other sites still need, and that a newly copied replica could not send. */
   #neededBySites(): Replica[] {
-    const { primaries, sites } = this.#plane.replicator
+    const { primaries } = this.#plane.replicator
+    const sites = this.#plane.features.links
     return this.#hasGivenUpSites ? [] : primaries.filter((replica) => sites.wouldMoveCauseGap(replica))
   }
 }

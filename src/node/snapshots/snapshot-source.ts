@@ -1,7 +1,7 @@
 /** What a running node puts into its snapshots. */
 
+import type { FullDataPlane } from '../../features/features.ts'
 import { foldDigest } from '../../replication/state/replicas/digests.ts'
-import type { DataPlane } from '../../server/data-plane.ts'
 import type { SnapshotPosition } from '../../snapshot/manifest.ts'
 import type { SnapshotSource } from '../../snapshot/snapshot-writer.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
@@ -11,7 +11,7 @@ import type { NodeIndex } from '../../topology/topology.ts'
  * @param withSpares includes spare copies, which the node holds without being a replica. A stop saves them, because
  *   they may be the last copies in the cluster.
  */
-export function snapshotSourceOf(plane: DataPlane, withSpares: boolean): SnapshotSource {
+export function snapshotSourceOf(plane: FullDataPlane, withSpares: boolean): SnapshotSource {
   const { engine, replicator } = plane
   const position = (partition: number): SnapshotPosition | undefined => {
     const copy = replicator.spares.copyOf(partition)
@@ -31,15 +31,15 @@ export function snapshotSourceOf(plane: DataPlane, withSpares: boolean): Snapsho
 
 /**
  * The log and members of a partition at a stop. With them, replication to other sites can continue after the restart
- * (docs/internals/sites.md, X15).
+ * (docs/internals/features/sites.md, X15).
  */
 export function shutdownStateOf(
-  { replicator, topology }: DataPlane,
+  { replicator, topology, features }: FullDataPlane,
   partition: number,
 ): SnapshotPosition['stop'] {
   const replica = replicator.replica(partition)
   const record = topology.partitions[partition]
-  const log = replica?.hasAllEntries === true ? replicator.savedLogs.save(replica) : undefined
+  const log = replica?.hasAllEntries === true ? features.savedLogs.save(replica) : undefined
   if (log === undefined || record === undefined) return undefined
   const learners = replica?.role === 'primary' ? [] : record.learners.map(({ node }) => node)
   const incarnationOf = (node: NodeIndex): string => topology.nodes[node]?.incarnation ?? ''

@@ -146,8 +146,8 @@ export class EpochFence {
       leaseMs: Math.max(
         0,
         replica.leaseUntilMs - this.#parts.clock.monotonicMs(),
-        // Near caches may still use answers that this node gave as primary (R79).
-        this.#parts.unacknowledged.remainingLeaseMs(ask.partition),
+        // Clients may still use answers that this node gave as primary (R79).
+        this.#parts.features.clientCopies.remainingMs(ask.partition),
       ),
     }
   }

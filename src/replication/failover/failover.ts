@@ -32,10 +32,6 @@ import {
 } from '../../wire/peers/replica-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { LogFollower } from '../log/log-follower.ts'
-import type { SavedLogs } from '../log/saved-log.ts'
-import type { SiteNotes } from '../log/site-notes.ts'
-import type { Locks } from '../primary/locks.ts'
-import { NEAR_LEASE_MS, type NotifiedClient } from '../state/clients/unacknowledged-changes.ts'
 import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
 import type { ClusterPort } from '../state/cluster/cluster-port.ts'
 import { LEASE_MS } from '../state/cluster/lease-grants.ts'
@@ -52,9 +48,6 @@ export interface FailoverParts extends NodeState {
   readonly shipping: LogShipping
   readonly selfFencingAfterMs: number
   readonly replicaTimeoutMs: number
-  readonly locks: Locks
-  readonly notes: SiteNotes
-  readonly savedLogs: SavedLogs
 }
 
 /** The context of a running takeover. The times say when it last made each request, and limit the repeats. */
@@ -78,8 +71,6 @@ const REACHABLE_WITHIN_MS = 500
 /** After this silence, the link to a member counts as cut. A node that nobody reaches is declared dead much sooner. */
 const CUT_AFTER_MS = 10_000
 const NEVER = Number.NEGATIVE_INFINITY
-/** Stands for the near caches of an earlier primary, which this node does not know and cannot notify. */
-const UNKNOWN_CLIENTS: NotifiedClient = { onAckOverdue: () => {} }
 
 export class Failover {
   readonly #parts: FailoverParts
@@ -91,8 +82,6 @@ export class Failover {
    * sets are neither settled nor shrunk, because the topology would then forget the earlier primaries (X15).
    */
   readonly #aheadOfSnapshot = new Set<number>()
-  /** For each replica, the epoch whose primary has recalled all leases of near caches before it stopped. */
-  readonly #recalledEpochs = new WeakMap<Replica, number>()
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   #timer: Timer | undefined
   #timerDueMs = Number.POSITIVE_INFINITY
@@ -109,7 +98,6 @@ export class Failover {
   readonly #waitsAfterRecovery: boolean
   readonly #shrinksAfterCommit: boolean
   readonly #shrinksOnlyWithContact: boolean
-  readonly #awaitsClients: boolean
   readonly isProvenDead: (node: NodeIndex) => boolean
   /** Completed takeovers. */
   takeovers = 0
@@ -126,7 +114,6 @@ export class Failover {
     this.#waitsAfterRecovery = isRuleEnabled(brokenRules, 'recovered-waits')
     this.#shrinksAfterCommit = isRuleEnabled(brokenRules, 'shrink-after-commit')
     this.#shrinksOnlyWithContact = isRuleEnabled(brokenRules, 'shrink-in-touch')
-    this.#awaitsClients = isRuleEnabled(brokenRules, 'coherent-takeover-waits')
     this.isProvenDead = (node) => !this.#needsProofOfDeath || cluster.isProvenDead(node)
   }
 
@@ -196,12 +183,6 @@ export class Failover {
   forget(replica: Replica): void {
     this.#runningTakeovers.delete(replica)
     this.#settleProposedMs.delete(replica)
-  }
-
-  /** Records that no near cache holds a lease from this epoch or an earlier one, and that none will get one. */
-  onLeasesRecalled(partition: number, partitionEpoch: number): void {
-    const replica = this.#parts.replicas.get(partition)
-    if (replica?.partitionEpoch === partitionEpoch) this.#recalledEpochs.set(replica, partitionEpoch)
   }
 
   onPosition(replica: Replica, node: NodeIndex, position: Position): void {
@@ -325,18 +306,19 @@ export class Failover {
   }
 
   #serve(replica: Replica, record: PartitionRecord, takeover: Takeover): void {
+    const { clientCopies, logExport, roles } = this.#parts.features
     this.#runningTakeovers.delete(replica)
-    this.#waitForNearCacheLeases(replica, record, takeover)
+    clientCopies.inherit(replica, record, takeover)
     // Forget the lease that this replica granted to earlier primaries, none of which serves any more. If this node
-    // reported that lease in the next takeover, the next primary would mistake it for the lease of a near cache.
+    // reported that lease in the next takeover, the next primary would mistake it for the lease of a client.
     replica.leaseUntilMs = NEVER
     this.takeovers++
-    if (this.#parts.savedLogs.isOutdated(replica)) this.#aheadOfSnapshot.add(replica.partition)
+    if (logExport.isAheadOfSaved(replica)) this.#aheadOfSnapshot.add(replica.partition)
     replica.become(PRIMARY)
     replica.termEpoch = replica.partitionEpoch
     replica.termSequence = replica.lastSequence
     this.#parts.engine.setPrimary(replica.partition, true)
-    this.#parts.locks.began(replica)
+    roles.servingBegan(replica)
     replica.setLearners(record.learners)
     this.#beginSettling(replica, record)
     const own = foldDigest(this.#parts.engine.digest(replica.partition))
@@ -364,32 +346,12 @@ export class Failover {
     }
     // The new primary logs its first record only now, after sending to each member has resumed from its position.
     this.#parts.replicas.time.add(replica)
-    const hasLostWrites =
-      replica.lastEpoch < record.recoveredAt && replica.resumed?.partitionEpoch !== record.recoveredAt
-    const siteEffects = hasLostWrites ? this.#parts.notes.effectsAfterDataLoss(replica.partition) : undefined
-    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), siteEffects)
+    const moreEffects = logExport.firstEffects(replica, record)
+    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), moreEffects)
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     replica.advance()
     this.advanced(replica)
-  }
-
-  /**
-   * Near caches may still use answers of coherent regions that an earlier primary gave. Reads and writes of those
-   * regions wait until the clients' leases are over. An earlier primary that answered has reported when that is;
-   * otherwise a full lease is assumed, unless the primary of the preceding epoch has recalled all leases (R79).
-   */
-  #waitForNearCacheLeases(replica: Replica, record: PartitionRecord, { answers }: Takeover): void {
-    const { clock, unacknowledged, regions } = this.#parts
-    if (!regions.hasCoherent || !this.#awaitsClients) return
-    const nowMs = clock.monotonicMs()
-    const isRecovery = record.recoveredAt === record.partitionEpoch
-    if (!isRecovery && this.#recalledEpochs.get(replica) === record.partitionEpoch - 1) return
-    const former = isRecovery ? [NO_NODE] : primariesOf(record.unsettled, replica.self)
-    let untilMs = NEVER
-    for (const node of former)
-      untilMs = Math.max(untilMs, answers.get(node)?.leaseUntilMs ?? nowMs + NEAR_LEASE_MS)
-    unacknowledged.addNotice(replica.partition, undefined, UNKNOWN_CLIENTS, 1, untilMs)
   }
 
   /**
@@ -502,7 +464,7 @@ export class Failover {
   }
 }
 
-function primariesOf(sets: readonly UnsettledSet[], self: NodeIndex): NodeIndex[] {
+export function primariesOf(sets: readonly UnsettledSet[], self: NodeIndex): NodeIndex[] {
   return [...new Set(sets.map((set) => set.primary))].filter((node) => node !== self)
 }
 

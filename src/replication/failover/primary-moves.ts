@@ -18,9 +18,9 @@ import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
-import type { UnacknowledgedChanges } from '../state/clients/unacknowledged-changes.ts'
 import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'
+import type { StatePorts } from '../state/feature-ports.ts'
+import type { NodeState } from '../state/node-state.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 
 interface Move {
@@ -44,20 +44,12 @@ export class PrimaryMoves {
   readonly #scheduler: Scheduler
   readonly #proposals: ChangeBatcher
   readonly #shipping: LogShipping
-  readonly #nearCaches: NearCacheTracker
-  readonly #unacknowledgedChanges: UnacknowledgedChanges
+  readonly #features: StatePorts
   readonly #moves = new Map<Replica, Move>()
   readonly #timeout = new GrowingLimit(MOVE_TIMEOUT)
 
-  constructor(
-    { clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler },
-    proposals: ChangeBatcher,
-    shipping: LogShipping,
-    tracker: NearCacheTracker,
-    unacknowledged: UnacknowledgedChanges,
-  ) {
-    this.#nearCaches = tracker
-    this.#unacknowledgedChanges = unacknowledged
+  constructor({ clock, scheduler, features }: NodeState, proposals: ChangeBatcher, shipping: LogShipping) {
+    this.#features = features
     this.#clock = clock
     this.#scheduler = scheduler
     this.#proposals = proposals
@@ -81,16 +73,13 @@ export class PrimaryMoves {
     const { partitionEpoch } = replica
     this.#moves.set(replica, { replica, target, partitionEpoch, begunMs, timer, phase: 'freezing' })
     this.#shipping.flushSoon()
-    if (this.#nearCaches.hasLeases && this.#nearCaches.dropsBeforeMove) {
-      // Near caches drop the partition's keys, so that the next primary need not wait for their leases (R79).
-      this.#nearCaches.untrackPartition(replica.partition)
-      this.#unacknowledgedChanges.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
-    }
+    // Clients drop their copies, so that the next primary need not wait for their leases (R79).
+    this.#features.clientCopies.recall(replica.partition, () => this.advanced(replica))
     this.advanced(replica)
     return true
   }
 
-  /** Proposes the move once the target has the whole log and near caches have confirmed. Call it after each ACK. */
+  /** Proposes the move once the target has the whole log and clients have dropped their copies. Call it after each ACK. */
   advanced(replica: Replica): void {
     const move = this.#moves.size === 0 ? undefined : this.#moves.get(replica)
     if (move === undefined || move.phase !== 'freezing') return
@@ -99,7 +88,7 @@ export class PrimaryMoves {
       return
     }
     if (move.target.acked < replica.lastSequence) return
-    if (!this.#unacknowledgedChanges.isAcknowledged(replica.partition, undefined)) return
+    if (!this.#features.clientCopies.areCurrent(replica.partition)) return
     move.phase = 'proposed'
     this.#timeout.succeeded(this.#clock.monotonicMs() - move.begunMs)
     this.#proposals.move({

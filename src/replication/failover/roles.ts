@@ -14,9 +14,7 @@ import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex, PartitionRecord } from '../../topology/topology.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { SavedLogs } from '../log/saved-log.ts'
 import type { LinearizableReads } from '../primary/linearizable-reads.ts'
-import type { Locks } from '../primary/locks.ts'
 import type { LeaseGrants } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { LearnerState } from '../state/replicas/learner-state.ts'
@@ -30,21 +28,12 @@ import { roleTransition } from './role-transition.ts'
 export interface RolesParts extends NodeState {
   readonly shipping: LogShipping
   readonly reads: LinearizableReads
-  readonly locks: Locks
   readonly failover: Failover
   readonly moves: PrimaryMoves
   readonly grants: LeaseGrants
   readonly spares: SpareCopies
-  readonly savedLogs: SavedLogs
   /** The receiver of each peer's log. */
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
-}
-
-/** Is told when this node gains and loses the lead of a partition. The lead includes the takeover. */
-export interface LeadObserver {
-  leadBegan(replica: Replica, formerPrimary: NodeIndex): void
-  /** The replica still has the role and the epoch in which it led. */
-  leadEnds(replica: Replica): void
 }
 
 function isLeading(role: Role['kind']): boolean {
@@ -52,7 +41,6 @@ function isLeading(role: Role['kind']): boolean {
 }
 
 export class Roles {
-  observer: LeadObserver | undefined
   readonly #parts: RolesParts
   /** For each dropped replica: where its log ended, and when the last lease that it granted ends at the latest. */
   readonly #droppedReplicas = new Map<
@@ -67,8 +55,6 @@ export class Roles {
   readonly #trustsUnverifiedData: boolean
   readonly #countsLearners: boolean
   readonly #quorumReduction: number
-  readonly #endsFillLeasesWithRole: boolean
-  readonly #endsFillLeasesWithEpoch: boolean
   readonly #trustsTopologyOverPeer: boolean
 
   constructor(parts: RolesParts) {
@@ -80,8 +66,6 @@ export class Roles {
     this.#trustsUnverifiedData = !isRuleEnabled(brokenRules, 'unverified-touch-drops')
     this.#countsLearners = !isRuleEnabled(brokenRules, 'learner-not-counted')
     this.#quorumReduction = isRuleEnabled(brokenRules, 'set-majority') ? 0 : 1
-    this.#endsFillLeasesWithRole = isRuleEnabled(brokenRules, 'fill-lease-ends-with-role')
-    this.#endsFillLeasesWithEpoch = !isRuleEnabled(brokenRules, 'fill-lease-outlasts-epoch')
     this.#trustsTopologyOverPeer = isRuleEnabled(brokenRules, 'record-overrules-claim')
   }
 
@@ -141,7 +125,7 @@ export class Roles {
         replica ??= this.#createReplica(partition, 0, NO_NODE, [], spare !== undefined)
         if (spare !== undefined) replica.restart(spare.epoch, spare.sequence)
         if (spare?.stop !== undefined && spare.completeUntilEpoch === partitionEpoch - 1)
-          this.#parts.savedLogs.resume(replica, spare.stop.log, partitionEpoch)
+          this.#parts.features.logExport.resume(replica, spare.stop.log, partitionEpoch)
         spares.markIncomplete(partition)
         if (replica.primary !== self) this.#recordLeaseEnd(replica)
         const takeover = failover.createTakeover(replica, record, previousRecord)
@@ -267,14 +251,13 @@ export class Roles {
     if (formerPrimary !== primary) this.#recordLeaseEnd(replica)
     this.#parts.moves.end(replica)
     const keepsRole = replica.role === role.kind
-    if (isLeading(replica.role) && !keepsRole) this.observer?.leadEnds(replica)
+    if (isLeading(replica.role) && !keepsRole) this.#parts.features.roles.leadEnds(replica)
     replica.enter(partitionEpoch, role, primary, inSync, this.#countsOldEpochAcks)
-    if (isLeading(role.kind) && !keepsRole) this.observer?.leadBegan(replica, formerPrimary)
+    if (isLeading(role.kind) && !keepsRole) this.#parts.features.roles.leadBegan(replica, formerPrimary)
     replica.enteredMs = this.#parts.clock.monotonicMs()
     if (wasPrimary) replica.clock.lead(replica.enteredMs)
     if (wasPrimary && role.kind !== 'primary') this.#stopServing(replica)
-    else if (wasPrimary && this.#endsFillLeasesWithEpoch)
-      this.#parts.fillLeases.endPartitionLeases(replica.partition)
+    else if (wasPrimary) this.#parts.features.roles.epochChanged(replica)
     if (role.kind !== 'taking-over' && role.kind !== 'primary') this.#parts.failover.forget(replica)
     this.#parts.receivers.get(primary)?.admit(replica.partition)
     if (formerPrimary !== primary)
@@ -312,9 +295,7 @@ export class Roles {
       notPrimary,
     )
     this.#parts.reads.check()
-    if (this.#endsFillLeasesWithRole) this.#parts.fillLeases.endPartitionLeases(replica.partition)
-    this.#parts.tracker.untrackPartition(replica.partition)
-    this.#parts.locks.left(replica.partition)
+    this.#parts.features.roles.servingEnded(replica)
     if (this.#parts.engine.isPrimary(replica.partition))
       this.#parts.engine.setPrimary(replica.partition, false)
   }
@@ -325,7 +306,7 @@ export class Roles {
     this.#recordLeaseEnd(replica)
     const { leaseUntilMs, lastEpoch, lastSequence } = replica
     this.#droppedReplicas.set(partition, { leaseUntilMs, lastEpoch, lastSequence })
-    if (isLeading(replica.role)) this.observer?.leadEnds(replica)
+    if (isLeading(replica.role)) this.#parts.features.roles.leadEnds(replica)
     this.#parts.failover.forget(replica)
     this.#stopServing(replica)
     const receiver = this.#parts.receivers.get(replica.primary)

@@ -16,11 +16,10 @@ import {
 } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
-import type { FillLeases } from '../state/clients/fill-leases.ts'
-import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { OperationTable } from '../state/clients/operation-table.ts'
-import type { HitCurves } from '../state/curves/hit-curves.ts'
+import type { StatePorts } from '../state/feature-ports.ts'
+import type { NodeState } from '../state/node-state.ts'
 import type { RegionTable } from '../state/regions/region-table.ts'
 import { ReservedRemovals } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -29,13 +28,6 @@ import { Effect, EffectKind, isRewrite, readEffect } from './effects.ts'
 
 /** Returns the staged value with this id: a large value that was transferred separately from its log record. */
 export type ResolveStage = (stageId: number) => LargeValue | undefined
-
-/** The parts that are notified when entries change: loads in progress, near caches and hit-rate curves. */
-export interface EntryObservers {
-  readonly fillLeases: FillLeases
-  readonly tracker: NearCacheTracker
-  readonly curves?: HitCurves
-}
 
 const REMOVAL_REASONS: Readonly<Record<number, RemovalReason>> = {
   [EffectKind.evicted]: RemovalReason.evicted,
@@ -48,10 +40,8 @@ export class Applier {
   readonly #draft: EntryDraft = new EntryDraft()
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #effect: Effect = new Effect()
-  readonly #regions: RegionTable | undefined
-  readonly #fillLeases: FillLeases | undefined
-  readonly #tracker: NearCacheTracker | undefined
-  readonly #curves: HitCurves | undefined
+  readonly #regions: RegionTable
+  readonly #features: StatePorts
   /** The next three flags are false only in tests that break their rules. */
   readonly #invalidatesOnFollowers: boolean
   readonly #hidesUntilRemoved: boolean
@@ -66,21 +56,12 @@ export class Applier {
    */
   latestMs = 0
 
-  /** @param regions recognizes effects on dropped regions. It may be left out if no region was ever dropped */
-  constructor(
-    engine: Engine,
-    operations: OperationTable,
-    regions?: RegionTable,
-    clients?: EntryObservers,
-    brokenRules?: BrokenRules,
-  ) {
+  constructor({ engine, operations, regions, features, brokenRules }: NodeState) {
     this.#invalidatesOnFollowers = isRuleEnabled(brokenRules, 'invalidation-hides')
     this.#hidesUntilRemoved = isRuleEnabled(brokenRules, 'hidden-until-removed')
     this.#reliesOnInvalidationStamps = isRuleEnabled(brokenRules, 'match-outside-history')
     this.#regions = regions
-    this.#fillLeases = clients?.fillLeases
-    this.#tracker = clients?.tracker
-    this.#curves = clients?.curves
+    this.#features = features
     this.#engine = engine
     this.#operations = operations
   }
@@ -217,7 +198,7 @@ export class Applier {
     const { regionId, kind } = this.#effect
     // A snapshot may have restored a pending clear of a region that the topology lacks. Its steps must still apply.
     if (kind === EffectKind.clearStep) return
-    if (!this.#engine.hasRegion(regionId) && !this.#regions?.addDroppedOrHidden(regionId)) {
+    if (!this.#engine.hasRegion(regionId) && !this.#regions.addDroppedOrHidden(regionId)) {
       throw new CacheError('UNKNOWN_REGION', `an effect on region ${regionId}, which is not known here yet`)
     }
   }
@@ -234,21 +215,20 @@ export class Applier {
     const { partition } = replica
     const { regionId, keyStart, keyEnd } = effect
     if (effect.kind === EffectKind.unchanged) return
-    const curves = replica.role === 'primary' ? this.#curves : undefined
+    const observer = this.#features.entries
     if (effect.kind === EffectKind.clearStep) {
       const clear = { regionId, prefix: bytes.subarray(keyStart, keyEnd), sequence: effect.clearSequence }
       this.removedCount = engine.clears.remove(partition, clear, effect.fromHash, effect.nextHash)
       return
     }
     if (effect.kind === EffectKind.clear || effect.kind === EffectKind.clearBegun) {
-      if (keyStart === keyEnd) curves?.recordClear(regionId)
       const prefix = new Uint8Array(bytes.subarray(keyStart, keyEnd))
       this.removedCount =
         effect.kind === EffectKind.clear
           ? engine.clears.removeImmediately(partition, regionId, prefix)
           : engine.clears.begin(partition, { regionId, prefix, sequence })
-      this.#fillLeases?.onRegionCleared(partition, regionId, prefix)
-      this.#tracker?.onRegionCleared(partition, regionId)
+      observer.keysCleared(partition, regionId, prefix)
+      observer.entriesCleared(replica, regionId, prefix)
       return
     }
     if (effect.kind === EffectKind.tagInvalidated || effect.kind === EffectKind.tagMatched) {
@@ -264,23 +244,19 @@ export class Applier {
         sweptSequence,
         hasInvalidationStamp,
       )
-      if (!hasInvalidationStamp) this.#fillLeases?.onTagInvalidated(partition, regionId, tag)
-      if (effect.kind === EffectKind.tagInvalidated)
-        curves?.recordInvalidation(regionId, engine.hashTag(regionId, tag, 0, tag.length))
-      this.#tracker?.invalidated(partition, regionId, tag)
+      observer.entriesHidden(replica, regionId, tag, effect.kind, hasInvalidationStamp)
       return
     }
     const hash = engine.hashKey(regionId, bytes, keyStart, keyEnd)
     if ((effect.kind === EffectKind.set && !isRewrite(effect)) || effect.kind === EffectKind.deleted)
-      this.#fillLeases?.onKeyWritten(partition, hash)
+      observer.keyWritten(partition, hash)
     if (effect.kind === EffectKind.set) {
       this.latestMs = Math.max(this.latestMs, effect.createdAtMs)
       const storedEntry = this.#put(replica, bytes, hash, versionEpoch, sequence, resolveStage)
-      this.#tracker?.changed(partition, hash, storedEntry)
-      curves?.recordWrite(regionId, hash, storedEntry)
+      observer.entryStored(replica, regionId, hash, storedEntry)
       return
     }
-    this.#tracker?.changed(partition, hash)
+    observer.entryChanges(partition, hash)
     const entry = engine.find(partition, regionId, hash, bytes, keyStart, keyEnd)
     if (entry === NO_ENTRY) return
     if (engine.roleCount(entry) > 0) {
@@ -303,12 +279,10 @@ export class Applier {
         if (entryEpoch > versionEpoch || (entryEpoch === versionEpoch && entrySequence > sequence)) return
       }
       engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence)
-      curves?.recordExpiryChange(regionId, hash, entry)
+      observer.expiryChanged(replica, regionId, hash, entry)
       return
     }
-    if (effect.kind === EffectKind.evicted) curves?.recordEviction(regionId, hash)
-    else if (effect.kind === EffectKind.expired) curves?.recordExpiry(regionId, hash, entry)
-    else curves?.recordDelete(regionId, hash)
+    observer.entryEnds(replica, regionId, hash, entry, effect.kind)
     engine.remove(entry, REMOVAL_REASONS[effect.kind])
   }
 

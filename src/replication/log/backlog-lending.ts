@@ -64,10 +64,13 @@ export class BacklogLending {
   }
 
   #hasReaders(): boolean {
-    const { links, clock } = this.#node
+    const { features, clock } = this.#node
     // The first comparison saves reading the clock in a cluster that was never watched.
     const wasWatched = this.lastWatchedMs > Number.NEGATIVE_INFINITY
-    return !links.isEmpty || (wasWatched && clock.monotonicMs() < this.lastWatchedMs + WATCH_RETENTION_MS)
+    return (
+      features.logExport.isActive ||
+      (wasWatched && clock.monotonicMs() < this.lastWatchedMs + WATCH_RETENTION_MS)
+    )
   }
 
   #isUnacknowledged(record: number): boolean {

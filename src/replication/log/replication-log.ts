@@ -22,7 +22,6 @@ import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
 import { BacklogLending } from './backlog-lending.ts'
 import { EffectKind } from './effects.ts'
-import { SiteNotes } from './site-notes.ts'
 
 export interface ReplicationLogParts extends NodeState {
   readonly applier: Applier
@@ -50,7 +49,6 @@ export class ReplicationLog {
   readonly effect: ByteWriter = new ByteWriter(4096)
   readonly backlog: Backlog
   readonly lending: BacklogLending
-  readonly notes: SiteNotes
   /** The most entries that clears may visit in one turn of the event loop. */
   readonly #clearedPerTurnMax: number
   #clearedInTurn = 0
@@ -61,7 +59,6 @@ export class ReplicationLog {
   constructor(parts: ReplicationLogParts) {
     this.#parts = parts
     this.#clearedPerTurnMax = parts.clearedPerTurn ?? CLEARED_PER_TURN
-    this.notes = new SiteNotes(parts, (partition, regionId) => this.clearKind(partition, regionId))
     this.backlog = new Backlog(
       parts.backlogBytes,
       (record) => this.#onRecordDropped(record),
@@ -249,7 +246,7 @@ export class ReplicationLog {
   #retainIfNeeded(replica: Replica, staged: StagedValue | undefined): boolean {
     const { largeValues } = this.#parts
     const hasFollowers = replica.members.length > 0 || replica.learners.length > 0
-    if (!hasFollowers && this.#parts.links.isEmpty && !this.#mayBeRead(replica)) {
+    if (!hasFollowers && !this.#parts.features.logExport.isActive && !this.#mayBeRead(replica)) {
       replica.firstRecord = NO_RECORD
       replica.lastRecord = NO_RECORD
       if (staged !== undefined) largeValues.end(staged.stageId)
@@ -304,7 +301,8 @@ export class ReplicationLog {
     const replica = this.#parts.replicas.get(backlog.partition(record))
     // The record may belong to an earlier log of the partition that was abandoned. No follower needs it then.
     if (replica === undefined || replica.firstRecord !== record) return
-    if (!this.#parts.links.isEmpty) this.notes.onRecordDropped(backlog, record)
+    const { logExport } = this.#parts.features
+    if (logExport.isActive) logExport.onRecordDropped(replica, record)
     replica.firstRecord = backlog.next(record)
     replica.epochBeforeFirst = backlog.epoch(record)
     const sequence = backlog.sequence(record)

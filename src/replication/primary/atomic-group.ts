@@ -15,17 +15,16 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { ATOMIC_MEMBERS_MAX, isCheck, readAtomicMember } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { specOf } from '../../wire/operation-specs.ts'
+import { isGroupable, specOf } from '../../wire/operation-specs.ts'
 import { Codec, ConditionCode, Opcode, Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { NO_NUMBER } from '../log/replication-log.ts'
-import type { SiteNotes } from '../log/site-notes.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import { freshUntilMs, type Write } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
+import type { PrimaryPorts } from './feature-writes.ts'
 import { type KeyState, type KeyWrite, KeyWrites, restartsTtl, stateOf } from './key-writes.ts'
-import { decideLimitedCall } from './limited-call.ts'
 import { bypassesStoreError } from './write-admission.ts'
 import { checkKey, checkWrite, type WriteLimits } from './write-limits.ts'
 
@@ -38,7 +37,7 @@ const RESULTS_BYTES_MAX = 256 * 1024
 export interface AtomicParts extends NodeState {
   readonly uncompress: Uncompress
   readonly limits: WriteLimits
-  readonly notes: SiteNotes
+  readonly features: PrimaryPorts
 }
 
 export class AtomicGroup {
@@ -60,7 +59,7 @@ export class AtomicGroup {
 
   constructor(parts: AtomicParts) {
     this.#parts = parts
-    this.#keys = new KeyWrites(parts, parts.notes)
+    this.#keys = new KeyWrites(parts)
   }
 
   /**
@@ -159,8 +158,7 @@ export class AtomicGroup {
     }
     this.#limitResultStart = results.length
     this.#limitEffectStart = this.effects.length
-    const { isAllowed, stored } = decideLimitedCall(
-      this.#parts,
+    const { isAllowed, stored } = this.#parts.features.writes.decideGuard(
       partition,
       op,
       body,
@@ -234,7 +232,10 @@ export class AtomicGroup {
   /** Encodes the effect of a mutation, if it has one, and its result. Returns the new state of the key. */
   #change(write: KeyWrite, before: KeyState | undefined, results: ByteWriter): KeyState | undefined {
     const { replica, op, body } = write
-    switch (op.opcode) {
+    const { opcode } = op
+    if (!isGroupable(opcode) || opcode === Opcode.rateLimit)
+      throw new CacheError('UNSUPPORTED', `operation 0x${opcode.toString(16)} is not a write`)
+    switch (opcode) {
       case Opcode.set: {
         const fields = this.#keys.fieldsOfSet(write, before)
         this.#keys.set(this.effects, write, fields, 'set')
@@ -251,7 +252,8 @@ export class AtomicGroup {
       case Opcode.delete:
         results.uint8(before === undefined ? Status.absent : Status.ok)
         return this.#delete(write, before)
-      default:
+      case Opcode.increment:
+      case Opcode.count:
         return this.#count(write, before, results)
     }
   }

@@ -21,7 +21,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { isHiddenRegion } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { ClearSteps } from './clear-steps.ts'
-import type { TagSweeps } from './tag-sweeps.ts'
+import type { PrimaryPorts } from './feature-writes.ts'
 
 export interface ExpiryAndEvictionParts extends NodeState {
   readonly log: ReplicationLog
@@ -29,7 +29,7 @@ export interface ExpiryAndEvictionParts extends NodeState {
   readonly room: EntryRoom
   readonly memoryQuotas: MemoryQuotas
   readonly clearSteps: ClearSteps
-  readonly tagSweeps: TagSweeps
+  readonly features: PrimaryPorts
   /** Counts a removed entry. */
   removed(regionId: number, why: 'evicted' | 'expired'): void
 }
@@ -184,7 +184,7 @@ export class ExpiryAndEviction {
    * @returns the work done, which is 0 if there are no such entries
    */
   #removeDead(regionId: number | undefined): number {
-    const { engine, clock, tagSweeps } = this.#parts
+    const { engine, clock, features } = this.#parts
     if (engine.wheel.count > 0) {
       const nowMs = Math.floor(clock.monotonicMs())
       if (engine.isExpiryBehind(nowMs)) {
@@ -193,7 +193,7 @@ export class ExpiryAndEviction {
         if (expired > 0 || engine.isExpiryBehind(nowMs)) return DEAD_PER_STEP
       }
     }
-    return tagSweeps.hurry(DEAD_PER_STEP, regionId)
+    return features.writes.removeHidden(DEAD_PER_STEP, regionId)
   }
 
   #evictEntry(entry: EntryIndex): boolean {

@@ -10,7 +10,6 @@ import { Codec, keepsExpiry, Opcode } from '../../wire/operations.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import { NO_NUMBER } from '../log/replication-log.ts'
-import type { SiteNotes } from '../log/site-notes.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { expiryOf, freshUntilMs, ttlOf, type Write, writeStampOf } from './admitted-write.ts'
 import { checkCounterRange } from './write-limits.ts'
@@ -45,7 +44,6 @@ const RESTART_TTL_MODE = 1
 
 export class KeyWrites {
   readonly #node: NodeState
-  readonly #notes: SiteNotes
   readonly #scratch = new ByteWriter(COUNTER_BYTES)
   readonly #reader = new ByteReader(new Uint8Array(0))
   /** The object that the methods return, which is reused to save an allocation for each write. */
@@ -61,9 +59,8 @@ export class KeyWrites {
     tagsEnd: 0,
   }
 
-  constructor(node: NodeState, notes: SiteNotes) {
+  constructor(node: NodeState) {
     this.#node = node
-    this.#notes = notes
   }
 
   /** Returns the fields of the entry that a set stores. They are valid until the next call. */
@@ -174,8 +171,7 @@ export class KeyWrites {
   }
 
   /**
-   * Cancels the loads of the key, because their values may predate this delete (R49), and encodes the delete. That of
-   * an absent key is logged only if other sites may hold the key (X1).
+   * Encodes a delete. That of an absent key is logged only if other sites may hold the key (X1).
    * @returns whether there is an effect
    */
   delete(
@@ -185,9 +181,9 @@ export class KeyWrites {
     { kind, isFound, isSent, keptUntilMs = 0, result }: Deletion,
   ): boolean {
     const { replica, op } = write
-    this.#node.fillLeases.onKeyWritten(replica.partition, hash)
-    this.#node.curves.recordDelete(op.regionId, hash)
-    if (!isFound && !(isSent && this.#notes.sends(op.regionId))) return false
+    const { entries, logExport } = this.#node.features
+    entries.deleteRequested(replica.partition, op.regionId, hash)
+    if (!isFound && !(isSent && logExport.sends(op.regionId))) return false
     const effectKind = !isFound
       ? EffectKind.unchanged
       : keptUntilMs > 0
@@ -220,7 +216,7 @@ export class KeyWrites {
     tagsSeen?: readonly Cursor[],
   ): void {
     if (region.sites !== undefined && kind !== undefined)
-      this.#notes.writeLocalNote(w, replica.partition, region.regionId, kind, tagsSeen)
+      this.#node.features.logExport.writeLocalNote(w, replica.partition, region.regionId, kind, tagsSeen)
   }
 }
 

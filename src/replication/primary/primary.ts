@@ -24,14 +24,14 @@ import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { changesNothing } from './entry-condition.ts'
 import { EVICTIONS_PER_WRITE } from './expiry-and-eviction.ts'
-import { InvalidationBarrier } from './invalidation-barrier.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 import { RecordedAnswers } from './recorded-answers.ts'
 import { durabilityOf, requireAllowedWithStore, requireWritable } from './write-admission.ts'
-import { fillOutcome, NO_FRESH_ENTRY, WriteDecider, type WriteDeciderParts } from './write-decider.ts'
+import { fillOutcome, NO_FRESH_ENTRY, type WriteDecider, type WriteDeciderParts } from './write-decider.ts'
 
 export interface PrimaryParts extends WriteDeciderParts {
+  readonly decider: WriteDecider
   readonly outcomes: PendingOutcomes
   readonly reads: LinearizableReads
   readonly selfFencing: SelfFencing
@@ -73,15 +73,15 @@ export class Primary {
   answeredFromTable = 0
   readonly recorded: RecordedAnswers
   readonly #parts: PrimaryParts
-  readonly #log: ReplicationLog
   readonly #decider: WriteDecider
+  readonly #log: ReplicationLog
   /** True only in tests that break the rule that a retry waits until its first attempt is committed. */
   readonly #answersRetriesEarly: boolean
 
   constructor(parts: PrimaryParts) {
     this.#parts = parts
     this.#log = parts.log
-    this.#decider = new WriteDecider(parts)
+    this.#decider = parts.decider
     this.recorded = new RecordedAnswers(parts)
     this.#answersRetriesEarly = !isRuleEnabled(parts.brokenRules, 'retry-waits-for-commit')
   }
@@ -103,7 +103,7 @@ export class Primary {
       (region.sites !== undefined || !changesNothing(this.#parts.engine, replica.partition, op, body, nowMs))
     )
       return 'notExecuted'
-    const coherentSink = region.coherent === true ? this.#invalidationBarrier(replica, request) : request.sink
+    const coherentSink = region.coherent === true ? this.#delayForCopies(replica, request) : request.sink
     const sink =
       op.opcode === Opcode.clear ? this.#parts.clearSteps.delayResponse(replica, coherentSink) : coherentSink
     const outcome = new Outcome(sink, request.requestId, op.opcode, request.deadlineMs)
@@ -149,12 +149,12 @@ export class Primary {
     else this.#parts.outcomes.add(replica, outcome, durability === 'all' ? 'all' : 'quorum')
   }
 
-  /** Delays the response in a coherent region until all near caches have acknowledged the change. */
-  #invalidationBarrier(replica: Replica, { op, body, sink }: WriteRequest): InvalidationBarrier {
-    const { engine, unacknowledged } = this.#parts
+  /** Delays the response in a coherent region until no client holds a copy of the former value. */
+  #delayForCopies(replica: Replica, { op, body, sink }: WriteRequest): OutcomeSink {
+    const { engine, features } = this.#parts
     const hasSingleKey = specOf(op.opcode).subject === 'key'
     const hash = hasSingleKey ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : undefined
-    return new InvalidationBarrier(sink, unacknowledged, replica.partition, hash)
+    return features.clientCopies.delayWrite(sink, replica.partition, hash)
   }
 
   #admit(replica: Replica, region: RegionRecord, op: Operation): Durability {

@@ -2,43 +2,32 @@
  * Decides what a write does to its entry, once the primary has admitted it (primary.ts). The result is logged as an
  * effect, such as the sum of an increment or an absolute expiry, which followers apply without deciding anything (R11).
  *
- * The rules for each key are in key-writes.ts. This file also fills in the outcome, the pending response of the write. The caller decides when that may be sent.
+ * The rules for each key are in key-writes.ts. This file also fills in the outcome, the pending response of the write.
+ * The caller decides when that may be sent. The features decide all writes but the plain ones (feature-writes.ts).
  */
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import {
-  Codec,
   ConditionCode,
   Flag,
   keepsExpiry,
   Opcode,
   type Operation,
   SITES_VERSION,
-  tagRanges,
-  tagViews,
 } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import type { Applier } from '../log/applier.ts'
-import {
-  EffectKind,
-  type SetFields,
-  writeBatch,
-  writeEffectStart,
-  writeInvalidation,
-  writeKey,
-} from '../log/effects.ts'
+import { EffectKind, type SetFields, writeBatch, writeEffectStart, writeKey } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { findPendingRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { hasRoomForBatch, type Write } from './admitted-write.ts'
@@ -47,12 +36,9 @@ import type { ClearSteps } from './clear-steps.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrentEntry } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
+import type { PrimaryPorts } from './feature-writes.ts'
 import { type KeyState, KeyWrites, stateOf } from './key-writes.ts'
-import type { PendingWrites } from './pending-writes.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
-import type { Imports } from './sites/imports.ts'
-import type { TagSweeps } from './tag-sweeps.ts'
-import { requireStore } from './write-admission.ts'
 
 export interface WriteDeciderParts extends NodeState {
   readonly applier: Applier
@@ -60,10 +46,8 @@ export interface WriteDeciderParts extends NodeState {
   readonly shipping: LogShipping
   readonly atomic: AtomicGroup
   readonly expiryAndEviction: ExpiryAndEviction
-  readonly tagSweeps: TagSweeps
   readonly clearSteps: ClearSteps
-  readonly pendingWrites: PendingWrites
-  readonly imports: Imports
+  readonly features: PrimaryPorts
 }
 
 /**
@@ -73,32 +57,30 @@ export const NO_FRESH_ENTRY = 1
 const NO_RESULTS = new Uint8Array(0)
 
 export class WriteDecider {
+  readonly keys: KeyWrites
   readonly #parts: WriteDeciderParts
   readonly #log: ReplicationLog
-  /** The next two flags are false only in tests that break their rules. */
+  /** False only in tests that break the rule. */
   readonly #rewriteKeepsStamp: boolean
-  readonly #pendingWriteBlocksLoads: boolean
   readonly #scratch: ByteWriter = new ByteWriter(64)
-  readonly #keys: KeyWrites
 
   constructor(parts: WriteDeciderParts) {
     this.#parts = parts
     this.#log = parts.log
-    this.#keys = new KeyWrites(parts, parts.log.notes)
+    this.keys = new KeyWrites(parts)
     this.#rewriteKeepsStamp = isRuleEnabled(parts.brokenRules, 'rewrite-keeps-stamp')
-    this.#pendingWriteBlocksLoads = isRuleEnabled(parts.brokenRules, 'record-bars-loads')
   }
 
   /** Logs the effect of the write, if any, and fills in its outcome. @throws CacheError if the write is refused */
   decide(write: Write): void {
     const { replica, op, body, outcome, nowMs } = write
-    const { engine } = this.#parts
+    const { engine, features } = this.#parts
     if (op.opcode === Opcode.clear) {
       this.#clear(write)
       return
     }
     if (op.opcode === Opcode.invalidate) {
-      this.#invalidate(write)
+      features.writes.decidePartitionWrite(write)
       return
     }
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
@@ -108,42 +90,28 @@ export class WriteDecider {
     const hasSingleKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
     if (hasSingleKey && isReservedForOthers(engine, storedEntry, op.roles, nowMs)) {
       if (specOf(op.opcode).creates) throw reservedEntryError('this key holds an entry that is')
-      this.#answerAbsent(replica, outcome)
+      this.answerAbsent(replica, outcome)
       return
     }
     const entry = freshness === Freshness.fresh ? storedEntry : undefined
     switch (op.opcode) {
-      case Opcode.fill:
-      case Opcode.fillUploaded:
-        if (op.token > 0 && op.codec !== Codec.none)
-          this.#parts.fillLeases.onLoadEnded(replica.partition, hash, op, body, write.staged?.value)
-        if (op.token > 0 && !this.#mayFill(write, hash)) this.#answerAbsent(replica, outcome)
-        else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none)
-          this.#deleteAfterEmptyLoad(write)
-        else if (!this.#conditionHolds(op, entry)) this.#answerConditionFailed(replica, op, entry, outcome)
-        else this.#set(write, entry)
-        return
       case Opcode.set:
       case Opcode.setUploaded:
-        if (!this.#conditionHolds(op, entry)) this.#answerConditionFailed(replica, op, entry, outcome)
-        else this.#set(write, entry)
+        if (this.checkCondition(write, entry)) this.#set(write, entry)
         return
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
         if (freshness === Freshness.gone || !this.#conditionHolds(op, storedEntry))
-          this.#answerAbsent(replica, outcome)
-        else this.#logSet(write, this.#fieldsForRewrite(storedEntry, op.codec), undefined)
+          this.answerAbsent(replica, outcome)
+        else this.logSet(write, this.#fieldsForRewrite(storedEntry, op.codec), undefined)
         return
       case Opcode.delete:
         if (op.beforeStamp >= 0 && this.#mustSkipDelete(op, storedEntry, freshness)) {
-          this.#answerAbsent(replica, outcome)
+          this.answerAbsent(replica, outcome)
           return
         }
-        if (op.beforeStamp < 0 && !this.#conditionHolds(op, entry)) {
-          this.#answerConditionFailed(replica, op, entry, outcome)
-          return
-        }
-        this.#delete(write, hash, storedEntry, freshness)
+        if (op.beforeStamp >= 0 || this.checkCondition(write, entry))
+          this.#delete(write, hash, storedEntry, freshness)
         return
       case Opcode.expire:
       case Opcode.touch:
@@ -155,48 +123,10 @@ export class WriteDecider {
       case Opcode.atomic:
         this.#decideAtomicGroup(write)
         return
-      case Opcode.store:
-      case Opcode.storeUploaded:
-      case Opcode.storeDeletion:
-      case Opcode.amend:
-      case Opcode.amendUploaded:
-        requireStore(write.region)
-        if (op.opcode === Opcode.storeDeletion) this.#parts.curves.recordDelete(op.regionId, hash)
-        this.#parts.pendingWrites.store(write, hash, entry)
-        return
-      case Opcode.importUploaded:
-        this.#parts.imports.importUploaded(write)
-        return
-      case Opcode.settle:
-      case Opcode.settleRow:
-        requireStore(write.region)
-        this.#parts.pendingWrites.settle(write, hash, storedEntry)
-        return
       default:
-        if (specOf(op.opcode).result !== 'answer')
-          throw new CacheError('UNSUPPORTED', `operation 0x${op.opcode.toString(16)} is not a write`)
-        this.#decideWithResult(write)
+        if (specOf(op.opcode).result === 'answer') this.#decideWithResult(write)
+        else features.writes.decideKeyWrite(write, hash, storedEntry, entry)
     }
-  }
-
-  /**
-   * Whether a loaded value may be stored. The client must still hold the fill lease (the right to load the key), and no
-   * write of the key may be pending for the database, since the loaded row would be about to change (R135).
-   */
-  #mayFill({ replica: { partition }, region, op, body }: Write, hash: number): boolean {
-    const { engine, fillLeases } = this.#parts
-    const isPending =
-      region.write !== undefined && findPendingRecord(engine, partition, op, body) !== NO_ENTRY
-    return (
-      !(isPending && this.#pendingWriteBlocksLoads) &&
-      fillLeases.mayFill(partition, hash, op.token, tagViews(op, body))
-    )
-  }
-
-  /** Whether all nodes support grace periods. Until they do, entries get none and end with their time to live. */
-  #supportsGrace(): boolean {
-    const { current } = this.#parts.topology
-    return current === undefined || isSupported(current, 'grace')
   }
 
   #fieldsForRewrite(entry: EntryIndex, codec: number): SetFields {
@@ -209,18 +139,16 @@ export class WriteDecider {
     return conditionHolds(this.#parts.engine, op, entry)
   }
 
-  #answerConditionFailed(
-    replica: Replica,
-    op: Operation,
-    entry: EntryIndex | undefined,
-    outcome: Outcome,
-  ): void {
+  /** Returns whether the write's condition holds for the fresh entry. If not, it answers with that entry. */
+  checkCondition({ replica, op, outcome }: Write, entry: EntryIndex | undefined): boolean {
+    if (conditionHolds(this.#parts.engine, op, entry)) return true
     const w = this.#scratch
     w.clear()
     writeCurrentEntry(this.#parts.engine, entry, w, op.clientVersion)
     outcome.status = Status.conditionFailed
     outcome.payload = w.toBytes()
     outcome.markReadOnlyAt(replica.lastSequence)
+    return false
   }
 
   /**
@@ -236,25 +164,14 @@ export class WriteDecider {
   }
 
   /** Answers that there is no such entry. That reveals state, so the answer waits until the log so far is committed. */
-  #answerAbsent(replica: Replica, outcome: Outcome): void {
+  answerAbsent(replica: Replica, outcome: Outcome): void {
     outcome.status = Status.absent
     outcome.markReadOnlyAt(replica.lastSequence)
   }
 
   #set(write: Write, replacedEntry: EntryIndex | undefined): void {
-    const { replica, region, op, body, nowMs } = write
-    const { engine, fillLeases } = this.#parts
-    const before = keepsExpiry(op) ? stateOf(engine, replacedEntry) : undefined
-    const fields = this.#keys.fieldsOfSet(write, before, isFill(op) && this.#supportsGrace() ? op.graceMs : 0)
-    if (op.token <= 0 || !isFill(op)) {
-      this.#logSet(write, fields, 'set')
-      return
-    }
-    const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const load = fillLeases.loadStart(replica.partition, hash, op.token)
-    fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
-    fields.stamp = load?.stamp ?? fields.stamp ?? 0
-    this.#logSet(write, fields, 'load', region.sites && fillLeases.tagsSeen(replica.partition, hash))
+    const before = keepsExpiry(write.op) ? stateOf(this.#parts.engine, replacedEntry) : undefined
+    this.logSet(write, this.keys.fieldsOfSet(write, before), 'set')
   }
 
   /** Returns the writer for the effect of a write, which `#append` then logs. */
@@ -267,8 +184,8 @@ export class WriteDecider {
     this.#parts.shipping.append(replica, outcome, nowMs, staged)
   }
 
-  #logSet(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
-    this.#keys.set(this.#newEffect(), write, fields, kind, tagsSeen)
+  logSet(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
+    this.keys.set(this.#newEffect(), write, fields, kind, tagsSeen)
     this.#append(write, write.staged)
     this.#parts.expiryAndEviction.makeRoom(write.replica, write.op.regionId)
   }
@@ -279,7 +196,7 @@ export class WriteDecider {
     const kind = op.flags & Flag.stale ? 'stale' : 'delete'
     const graceMs = kind === 'stale' && freshness !== Freshness.gone ? engine.graceMs(storedEntry) : 0
     const isFresh = freshness === Freshness.fresh
-    const hasEffect = this.#keys.delete(this.#newEffect(), write, hash, {
+    const hasEffect = this.keys.delete(this.#newEffect(), write, hash, {
       kind,
       isFound: isFresh || (freshness === Freshness.stale && graceMs === 0),
       isSent: isRuleEnabled(brokenRules, 'site-logs-absent-delete'),
@@ -289,29 +206,23 @@ export class WriteDecider {
     if (!isFresh) outcome.status = Status.absent
     if (freshness === Freshness.stale) outcome.number = NO_FRESH_ENTRY
     if (hasEffect) this.#append(write)
-    else this.#answerAbsent(replica, outcome)
-  }
-
-  /** Deletes the entry after a loader found no value for the key, so that it is not even served as stale (R132). */
-  #deleteAfterEmptyLoad(write: Write): void {
-    this.#keys.keyEffect(this.#newEffect(), write, undefined, EffectKind.deleted)
-    this.#append(write)
+    else this.answerAbsent(replica, outcome)
   }
 
   #changeExpiry(write: Write, before: KeyState | undefined): void {
     const { replica, op, outcome } = write
     if (before === undefined) {
-      this.#answerAbsent(replica, outcome)
+      this.answerAbsent(replica, outcome)
       return
     }
     if (op.opcode === Opcode.expire && op.ttlMs < 0) throw invalidArgument('expire needs a time to live')
-    this.#keys.restartTtl(this.#newEffect(), write, before)
+    this.keys.restartTtl(this.#newEffect(), write, before)
     this.#append(write)
   }
 
   #increment(write: Write, before: KeyState | undefined): void {
-    const sum = this.#keys.nextCount(write, before)
-    this.#keys.count(this.#newEffect(), write, this.#keys.fieldsOfCounter(write, before), sum, sum)
+    const sum = this.keys.nextCount(write, before)
+    this.keys.count(this.#newEffect(), write, this.keys.fieldsOfCounter(write, before), sum, sum)
     write.outcome.number = sum
     this.#append(write)
     this.#parts.expiryAndEviction.makeRoom(write.replica, write.op.regionId)
@@ -319,10 +230,10 @@ export class WriteDecider {
 
   #clear(write: Write): void {
     const { replica, op, body, id, outcome, nowMs } = write
-    const { engine, applier, fillLeases, clearSteps } = this.#parts
+    const { engine, applier, features, clearSteps } = this.#parts
     const isForOtherSitesOnly = (op.flags & Flag.elsewhere) !== 0 && op.clientVersion >= SITES_VERSION
-    if (engine.entries(replica.partition) === 0 && !this.#log.notes.sends(op.regionId)) {
-      fillLeases.onRegionCleared(
+    if (engine.entries(replica.partition) === 0 && !features.logExport.sends(op.regionId)) {
+      features.entries.keysCleared(
         replica.partition,
         op.regionId,
         body.subarray(op.patternStart, op.patternEnd),
@@ -334,7 +245,7 @@ export class WriteDecider {
     if (!engine.clears.admits(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
       throw reservedEntryError('some of these entries are')
     const w = this.#newEffect()
-    this.#keys.note(w, write, 'clear')
+    this.keys.note(w, write, 'clear')
     const kind = isForOtherSitesOnly
       ? EffectKind.unchanged
       : this.#log.clearKind(replica.partition, op.regionId)
@@ -343,41 +254,6 @@ export class WriteDecider {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
     outcome.number = isForOtherSitesOnly ? 0 : applier.removedCount
     if (kind === EffectKind.clearBegun) clearSteps.begin(replica, outcome)
-  }
-
-  /** INVALIDATE: hides the entries that carry one of the tags, and removes them later (R52). */
-  #invalidate({ replica, op, body, id, outcome, nowMs }: Write): void {
-    const { engine, tagSweeps } = this.#parts
-    if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
-    for (const { start, end } of tagRanges(op, body)) {
-      if (!engine.tags.admits(replica.partition, op.regionId, body.subarray(start, end), op.roles))
-        throw reservedEntryError('some of the entries with these tags are')
-    }
-    tagSweeps.admit(replica, op.tagCount)
-    const sweptSequence = tagSweeps.sweptSequence(replica)
-    const w = this.#newEffect()
-    if (op.tagCount > 1) {
-      writeEffectStart(w, EffectKind.batch, id, NO_NUMBER)
-      w.blob(NO_RESULTS)
-      w.varint(op.tagCount)
-    }
-    const effectOperationId = op.tagCount > 1 ? undefined : id
-    for (const { start, end } of tagRanges(op, body)) {
-      const tag = body.subarray(start, end)
-      this.#log.notes.writeLocalNote(w, replica.partition, op.regionId, 'tag')
-      writeInvalidation(
-        w,
-        EffectKind.tagInvalidated,
-        effectOperationId,
-        op.regionId,
-        tag,
-        nowMs,
-        op.graceMs,
-        sweptSequence,
-      )
-    }
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    tagSweeps.begin(replica)
   }
 
   /** Decides a write that returns more than a number. */
@@ -431,8 +307,4 @@ export class WriteDecider {
 export function fillOutcome(outcome: Outcome, result: Uint8Array): void {
   outcome.status = result[0] as number
   outcome.payload = result.subarray(1)
-}
-
-function isFill(op: Operation): boolean {
-  return op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded
 }

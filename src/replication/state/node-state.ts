@@ -9,17 +9,13 @@ import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
-import type { FillLeases } from './clients/fill-leases.ts'
-import type { NearCacheTracker } from './clients/near-cache-tracker.ts'
 import type { OperationTable } from './clients/operation-table.ts'
-import type { UnacknowledgedChanges } from './clients/unacknowledged-changes.ts'
 import type { AdoptedTopology } from './cluster/adopted-topology.ts'
 import type { PeerActivity } from './cluster/peer-activity.ts'
-import type { HitCurves } from './curves/hit-curves.ts'
+import type { StatePorts } from './feature-ports.ts'
 import type { RegionTable } from './regions/region-table.ts'
 import type { ReplicaFaults } from './replicas/replica-faults.ts'
 import type { ReplicaTable } from './replicas/replica-table.ts'
-import type { Links } from './sites/links.ts'
 
 export interface NodeState {
   readonly engine: Engine
@@ -31,16 +27,7 @@ export interface NodeState {
   readonly logger: Log
   readonly topology: AdoptedTopology
   readonly regions: RegionTable
-  /** The regions that are replicated to or from other sites. */
-  readonly links: Links
-  /** The leases that let one client at a time load a missing key, for the partitions of which this node is primary. */
-  readonly fillLeases: FillLeases
-  /** Tracks which clients hold which keys in their near caches. */
-  readonly tracker: NearCacheTracker
-  /** Changes that near caches have yet to acknowledge, in regions whose near caches must never be stale. */
-  readonly unacknowledged: UnacknowledgedChanges
-  /** Estimates the hit ratio that each region would have at other sizes. */
-  readonly curves: HitCurves
+  readonly features: StatePorts
   readonly replicas: ReplicaTable
   /** The results of recent writes, with which retries are answered. */
   readonly operations: OperationTable

@@ -75,7 +75,7 @@ const LEVEL_OF = {
    * invalidation. Nodes exchange the timestamps of the invalidations.
    */
   tagMarks: 7,
-  /** A key can have several rate limits, each with its own state (replication/primary/key-limits.ts). */
+  /** A key can have several rate limits, each with its own state (features/rate-limits/key-limits.ts). */
   severalLimits: 7,
   /**
    * Regions can write to a database. The topology holds each region's write mode, and the log tracks the writes that
@@ -124,7 +124,7 @@ const LEVEL_OF = {
   useTimes: 10,
   /** The record has the access rules of the configuration that was last applied (security-record.ts). */
   appliedRules: 10,
-  /** A new primary waits for the subscribers of the previous one (server/messages/subscriber-handover.ts). */
+  /** A new primary waits for the subscribers of the previous one (features/messages/subscriber-handover.ts). */
   subscriberHandover: 10,
   /** A primary may ask its followers to compare a short slice of entries (`isShort` of the frame VERIFY). */
   shortVerify: 10,

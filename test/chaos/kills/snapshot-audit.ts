@@ -11,6 +11,7 @@ import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { systemRandom } from '../../../src/adapters/system/random.ts'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 
 export interface Audit {
@@ -38,7 +39,7 @@ export async function auditSnapshots(dataDir: string, scratch: string): Promise<
       store,
       compression: lz4Compression,
       clock: systemClock,
-      scheduler: systemScheduler,
+      work: new WorkScheduler(systemClock, systemScheduler),
       random: systemRandom,
       log: {
         ...silentLog,

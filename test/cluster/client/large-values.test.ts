@@ -24,7 +24,7 @@ describe('large values', () => {
     const keys = Array.from({ length: 60 }, (_, i) => `key-${i}`)
     const values = keys.map((_, i) => Buffer.alloc(300_000, i))
     for (const [i, key] of keys.entries()) await run(cache.set(key, values[i]))
-    const work = cluster.nodes[0]?.core?.dataPlane?.replicator.work as WorkScheduler
+    const work = cluster.nodes[0]?.core?.dataPlane?.replicator.parts.work as WorkScheduler
     let checks = 0
     vi.spyOn(work, 'sliceMs').mockImplementation(() => (++checks % every === 0 ? 0 : 1000))
     // Each round leaves the stream at another distance from its next check.

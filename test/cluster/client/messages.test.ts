@@ -1,6 +1,6 @@
 /**
  * Tests the client's guarantees for publish and subscribe, on virtual time. Node failures are tested in
- * test/simulation/coordination/messages.test.ts.
+ * test/simulation/messages/messages.test.ts.
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'

@@ -1,6 +1,6 @@
 /**
  * Tests the client's guarantees for watches, on virtual time. Node failures are tested in
- * test/simulation/coordination/watch.test.ts.
+ * test/simulation/watches/watch.test.ts.
  */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'

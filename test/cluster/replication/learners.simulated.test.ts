@@ -107,10 +107,10 @@ describe('a learner (a replica that is still catching up)', () => {
     await cluster.run(client.delete('k2'))
     cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
-    const before = cluster.node(0).plane?.replicator.syncs.sentBytes ?? 0
+    const before = cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0
     addLearner(2)
     await promoted(2)
-    const sent = (cluster.node(0).plane?.replicator.syncs.sentBytes ?? 0) - before
+    const sent = (cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0) - before
     expect(digestOf(2)).toEqual(digestOf(0))
     expect(sent).toBeLessThan(60 * KIB)
   })
@@ -130,10 +130,10 @@ describe('a learner (a replica that is still catching up)', () => {
     }
     cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
-    const before = cluster.node(0).plane?.replicator.syncs.sentBytes ?? 0
+    const before = cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0
     addLearner(2)
     await promoted(2)
-    const sent = (cluster.node(0).plane?.replicator.syncs.sentBytes ?? 0) - before
+    const sent = (cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0) - before
     expect(contentsOf(2)).toEqual(contentsOf(0))
     expect(digestOf(2)).toEqual(digestOf(0))
     // The changes affect 1 % of the entries, but are spread over more than a third of the buckets.
@@ -252,7 +252,7 @@ describe('a learner (a replica that is still catching up)', () => {
     const client = await start({ nodes: 4 })
     await fill(client, 2000, 'v'.repeat(300))
     addLearner(3)
-    await cluster.waitFor(() => (cluster.node(0).plane?.replicator.syncs.sentBytes ?? 0) > 100 * KIB)
+    await cluster.waitFor(() => (cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0) > 100 * KIB)
     const dead = cluster.crash(0)
     cluster.fail(dead as NonNullable<typeof dead>)
     const next = cluster.primaryOf()
@@ -267,7 +267,7 @@ describe('a learner (a replica that is still catching up)', () => {
     await cluster.run(client.set('k', text('v')))
     cluster.register.refuses = ({ kind }) => kind === 'LearnerPromoted'
     addLearner(3)
-    await cluster.waitFor(() => cluster.node(0).plane?.replicator.syncs.completedSessions === 1)
+    await cluster.waitFor(() => cluster.node(0).plane?.replicator.catchUp.syncs.completedSessions === 1)
     const arrived: (number | undefined)[] = []
     cluster.network.onDelivery = (_, to, body) => void (to === 'n3' && arrived.push(body[0]))
     cluster.fail(cluster.crash(2) ?? expect.fail())
@@ -327,7 +327,7 @@ describe('a learner (a replica that is still catching up)', () => {
     await cluster.run(bulk.setLarge('large', new Uint8Array(200 * KIB)))
     addLearner(3)
     await promoted(3)
-    const sent = cluster.node(0).plane?.replicator.syncs.sentBytes
+    const sent = cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes
     expect(sent).toBeGreaterThan(200 * KIB)
     expect(sent).toBeLessThan(210 * KIB)
   })

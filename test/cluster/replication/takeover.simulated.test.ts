@@ -172,7 +172,7 @@ describe('takeovers', () => {
     }
     expect(answered).toBe(40)
     expect(cluster.replica(0)).toMatchObject({ role: 'primary', partitionEpoch: 2 })
-    expect(cluster.node(0).plane?.replicator.failover.takeovers).toBe(0)
+    expect(cluster.node(0).plane?.replicator.takeovers).toBe(0)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
   })
 

@@ -21,10 +21,10 @@ it('a SCAN page ends after the current hash bucket when time runs out, and the n
 
   const plane = bench.node(bench.primaryOf(partition)).core?.dataPlane
   if (plane === undefined) throw new Error('the node has no data')
-  const { engine, replicator } = plane
+  const { engine, replicator, features } = plane
   const clock = bench.node(bench.primaryOf(partition)).host
   new SimulatedCpu(clock, bench.cluster.time).charge(engine, 'copyKey', 0.5)
-  const scans = new ScanRequests({ engine, replicator, clock, nodeId: 'n' })
+  const scans = new ScanRequests({ engine, replicator, features, clock, nodeId: 'n' })
 
   const op = Object.assign(new Operation(), { opcode: Opcode.scan, partition, bytesMax: 100_000 })
   const access = { keys: () => undefined }

@@ -1,8 +1,8 @@
 /** Tests, on real connections, closing a client whose near cache holds leases in a coherent region. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { NearFeed } from '../../../src/features/near-caches/near-feed.ts'
 import { connect } from '../../../src/index.ts'
-import { NearFeed } from '../../../src/server/near-feed.ts'
 import { TRACKS_NOTHING } from '../../../src/wire/results.ts'
 import { startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { PATIENT, until } from '../../support/runner/patience.ts'

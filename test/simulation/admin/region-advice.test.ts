@@ -157,7 +157,7 @@ describe('the sizing advice for a region', () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ sizeBytes: 2 ** 20 }] })
     const cache = await cluster.connect<string>()
     expect(await adviceFor('default')).toMatchObject({ sizes: [], summary: 'No recent reads.' })
-    expect(cluster.nodes[0]?.core?.dataPlane?.replicator.curves.bytes).toBe(0)
+    expect(cluster.nodes[0]?.core?.dataPlane?.features.curves.bytes).toBe(0)
     await cluster.run(play(cache, cacheAside(), 5))
     expect(await adviceFor('default')).toMatchObject({
       sizes: [],

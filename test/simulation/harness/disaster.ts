@@ -17,6 +17,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { compareVersions, type Version } from '../../../src/kernel/ids.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { immediateCompression } from '../../../src/snapshot/compression.ts'
 import { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 import { simulatedSnapshotStore } from '../../../src/testing/simulated-snapshot-store.ts'
@@ -331,7 +332,7 @@ class Disaster {
         store: simulatedSnapshotStore(snapshotDisk),
         compression: immediateCompression,
         clock: host,
-        scheduler: host,
+        work: new WorkScheduler(host, host),
         random: this.#random,
         log: silentLog,
       })

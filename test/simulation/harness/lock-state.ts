@@ -15,13 +15,13 @@ export interface LockState {
 /** Returns the state of the lock `key` in the first region. */
 export function lockState(cluster: TestCluster, key: string): LockState {
   for (const { nodeId, core } of cluster.nodes) {
-    const { replicator } = core?.dataPlane ?? {}
+    const { replicator, features } = core?.dataPlane ?? {}
     const partitions = replicator?.topology?.groups[0]?.partitionCount
     if (replicator === undefined || partitions === undefined) continue
     const replica = replicator.replica(partitionOfKey(key, partitions))
     if (replica?.role !== 'primary') continue
     const w = new ByteWriter(256)
-    replicator.locks.list(replica, 0, 0, w, () => true)
+    features?.locks.list(replica, 0, 0, w, () => true)
     const r = new ByteReader(w.toBytes())
     const count = r.varint()
     r.varint()

@@ -11,14 +11,14 @@
 
 import type { Engine, EntryIndex, LargeValue } from '../../../src/engine/engine.ts'
 import { HASH_END } from '../../../src/engine/engine.ts'
+import type { FullDataPlane } from '../../../src/features/features.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { SLOT_BYTES } from '../../../src/replication/state/clients/operation-table.ts'
-import type { DataPlane } from '../../../src/server/data-plane.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import type { NodeIndex } from '../../../src/topology/topology.ts'
 import { departed } from './departed.ts'
 
-type Check = (plane: DataPlane, core: NodeCore) => string[]
+type Check = (plane: FullDataPlane, core: NodeCore) => string[]
 
 /**
  * How long unfinished uploads may remain on a node after the last call. This is enough for the last frames to arrive
@@ -63,15 +63,15 @@ function problemsOf({ nodes }: Pick<TestCluster, 'nodes'>, checks: readonly Chec
   })
 }
 
-function uploads({ uploadRoom }: DataPlane, core: NodeCore): string[] {
+function uploads({ uploadRoom }: FullDataPlane, core: NodeCore): string[] {
   return held({
     'bytes of uploads': uploadRoom.heldBytes,
     uploads: sum(core.pendingOfClients, (stream) => stream.uploads),
   })
 }
 
-function pending(plane: DataPlane, core: NodeCore): string[] {
-  const { replicator } = plane
+function pending(plane: FullDataPlane, core: NodeCore): string[] {
+  const { replicator, features } = plane
   const streams = core.pendingOfClients
   return [
     ...uploads(plane, core),
@@ -84,12 +84,12 @@ function pending(plane: DataPlane, core: NodeCore): string[] {
       'bytes staged for peers': replicator.largeValuesOut.pendingBytes,
       'bytes staged by peers': replicator.largeValuesIn.heldBytes,
       'reads that wait': replicator.reads.waiting,
-      'requests for locks': replicator.locks.waiting,
-      'copies under way': replicator.syncs.sessionCount,
+      'requests for locks': features.locks.waiting,
+      'copies under way': replicator.catchUp.syncs.sessionCount,
       'sessions with outcomes': replicator.operations.sessionCount,
       'bytes of outcomes': replicator.operations.heldBytes,
     }),
-    ...(replicator.fillLeases.isEmpty ? [] : ['holds fill leases or passed values']),
+    ...(features.fillLeases.isEmpty ? [] : ['holds fill leases or passed values']),
   ]
 }
 
@@ -111,7 +111,7 @@ function tunnels(relay: NodeCore, { nodes }: TestCluster): string[] {
  * Checks that the node's memory counters match what it stores. This must hold at any time, not only when the node is
  * idle.
  */
-function accounts({ engine, memory, replicator: { backlog, operations } }: DataPlane): string[] {
+function accounts({ engine, memory, replicator: { backlog, operations } }: FullDataPlane): string[] {
   const recordBytes = (record: number): number =>
     backlog.effectBytes(record) + (backlog.pinned(record)?.byteLength ?? 0)
   const outcomeBytes = sum(operations.all(), (one) => one.slots * SLOT_BYTES + one.payloadBytes)
@@ -130,7 +130,7 @@ function accounts({ engine, memory, replicator: { backlog, operations } }: DataP
 }
 
 /** Checks the sizes and reference counts of large values. Also detects entries that belong to no partition. */
-function largeValues({ engine, replicator }: DataPlane): string[] {
+function largeValues({ engine, replicator }: FullDataPlane): string[] {
   const entries = engine.partitions().flatMap((partition) => entriesOf(engine, partition))
   const ofRecords = recordsOf(replicator.backlog).flatMap((record) => {
     const stageId = replicator.log.stageOf(record)

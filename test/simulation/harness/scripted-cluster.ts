@@ -7,7 +7,7 @@
 import { expect, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetOptions } from '../../../src/client/options/client-options.ts'
-import type { DataPlane } from '../../../src/server/data-plane.ts'
+import type { FullDataPlane } from '../../../src/features/features.ts'
 import type { SimulatedFrame } from '../../../src/testing/simulated-network.ts'
 import { TestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/test-cluster.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
@@ -66,8 +66,8 @@ export class ScriptedCluster extends TestCluster {
     return this.nodes[at] as TestNode
   }
 
-  plane(node: TestNode): DataPlane {
-    return node.core?.dataPlane as DataPlane
+  plane(node: TestNode): FullDataPlane {
+    return node.core?.dataPlane as FullDataPlane
   }
 
   /**

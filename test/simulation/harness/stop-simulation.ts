@@ -255,7 +255,7 @@ class StopRun {
     }
     for (const problem of await problems()) this.#log.violation(problem)
     for (const { nodeId, core } of sites.flatMap(({ cluster }) => cluster.nodes))
-      for (const { cause, partitions } of core?.dataPlane?.replicator.sites.emptyings() ?? [])
+      for (const { cause, partitions } of core?.dataPlane?.features.links.emptyings() ?? [])
         this.#log.violation(`${nodeId} has emptied ${partitions} partitions: ${cause}`)
   }
 

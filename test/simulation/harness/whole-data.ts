@@ -185,8 +185,8 @@ function outcomesOf(
 }
 
 function leftovers(plane: DataPlane): string[] {
-  const { syncs, stagedValues } = plane.replicator
-  const counts = { 'copies under way': syncs.sessionCount, 'staged values': stagedValues }
+  const { catchUp, stagedValues } = plane.replicator
+  const counts = { 'copies under way': catchUp.syncs.sessionCount, 'staged values': stagedValues }
   return Object.entries(counts).flatMap(([what, count]) =>
     count === 0 ? [] : [`${nameOf(plane)} has ${count} ${what}`],
   )

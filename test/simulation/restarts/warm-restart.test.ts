@@ -63,7 +63,7 @@ function hasAllCopies(): boolean {
 }
 
 const sentBytes = (): number =>
-  cluster.nodes.reduce((sum, { core }) => sum + (core?.dataPlane?.replicator.syncs.sentBytes ?? 0), 0)
+  cluster.nodes.reduce((sum, { core }) => sum + (core?.dataPlane?.replicator.catchUp.syncs.sentBytes ?? 0), 0)
 
 const logged = (message: string): string[] =>
   lines.filter((line) => line.message === message).map(({ node }) => node)

@@ -1,4 +1,4 @@
-/** Scripted fault scenarios for the safety rules of replication between sites (docs/internals/sites.md). */
+/** Scripted fault scenarios for the safety rules of replication between sites (docs/internals/features/sites.md). */
 
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
 import type { TestNode } from '../../../src/testing/test-cluster.ts'

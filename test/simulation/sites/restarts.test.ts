@@ -29,7 +29,7 @@ async function start(cluster: TestCluster): Promise<void> {
 
 /** Returns the distinct reasons for which the site's nodes have emptied partitions. */
 function emptied({ cluster }: LinkedSite): string[] {
-  const rows = cluster.nodes.flatMap(({ core }) => core?.dataPlane?.replicator.sites.emptyings() ?? [])
+  const rows = cluster.nodes.flatMap(({ core }) => core?.dataPlane?.features.links.emptyings() ?? [])
   return [...new Set(rows.map(({ cause }) => cause))]
 }
 
@@ -170,7 +170,7 @@ test('outdated snapshot entries are discarded after a crash, even if a graceful 
 
 test('the sending site reports how long the receiving site has been unreachable', async () => {
   const { eu, us, run, settle } = await filled(1, { sites: { source: 'eu' } })
-  const waitedMs = () => eu.cluster.nodes[0]?.core?.dataPlane?.replicator.sites.deliveries()[0]?.waitedMs
+  const waitedMs = () => eu.cluster.nodes[0]?.core?.dataPlane?.features.links.deliveries()[0]?.waitedMs
   expect(waitedMs()).toBeLessThan(1000)
   await stop(us.cluster)
   await us.cluster.time.advance(15_000)

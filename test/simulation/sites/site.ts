@@ -227,9 +227,9 @@ export class Site {
 
   get #isResuming(): boolean {
     return this.#nodes.some(({ core }) => {
-      const { replicator, topology } = core?.dataPlane ?? {}
+      const { replicator, topology, features } = core?.dataPlane ?? {}
       const replicas = topology?.partitions.flatMap((_, partition) => replicator?.replica(partition) ?? [])
-      return replicas?.some((replica) => replicator?.sites.mustStayPrimary(replica))
+      return replicas?.some((replica) => features?.links.mustStayPrimary(replica))
     })
   }
 
@@ -237,7 +237,7 @@ export class Site {
    * The occasions on which the running nodes have emptied partitions of the region that is replicated between sites.
    */
   get emptyings(): SiteEmptying[] {
-    return this.#nodes.flatMap(({ core }) => core?.dataPlane?.replicator.sites.emptyings() ?? [])
+    return this.#nodes.flatMap(({ core }) => core?.dataPlane?.features.links.emptyings() ?? [])
   }
 
   /** Checks all data of the site. In the linked region, the check only compares the replicas with each other. */

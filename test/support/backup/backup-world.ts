@@ -77,6 +77,7 @@ export class BackupWorld {
         nodeId: node,
         clock: host,
         scheduler: host,
+        work: new WorkScheduler(host, host),
         random,
         log: silentLog,
         compression: this.compression,

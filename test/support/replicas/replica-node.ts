@@ -4,6 +4,9 @@
  */
 
 import { type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options.ts'
+import { type FullDataPlane, startDataPlane } from '../../../src/features/features.ts'
+import { CallMonitor } from '../../../src/features/inspection/call-monitor.ts'
+import { StreamFeatures } from '../../../src/features/stream-features.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
@@ -14,8 +17,6 @@ import { LogReceiver } from '../../../src/replication/followers/log-receiver.ts'
 import { NO_AUDIT } from '../../../src/security/audit.ts'
 import { Callers } from '../../../src/security/callers.ts'
 import { ClientSession } from '../../../src/server/client-session.ts'
-import { DataPlane } from '../../../src/server/data-plane.ts'
-import { CallMonitor } from '../../../src/server/inspection/call-monitor.ts'
 import { SendScheduler } from '../../../src/server/send-scheduler.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { SimulatedNetwork } from '../../../src/testing/simulated-network.ts'
@@ -62,7 +63,7 @@ export class ReplicaNode {
   readonly #ports: ReplicaNodePorts
   readonly #dialed = new Map<string, FrameStream>()
   readonly #accepted = new Set<IncomingPeerStream>()
-  plane: DataPlane | undefined
+  plane: FullDataPlane | undefined
   topology: Topology | undefined
   contactMs: number = Number.NEGATIVE_INFINITY
   ended = false
@@ -84,6 +85,8 @@ export class ReplicaNode {
     this.#work = new WorkScheduler(host, host)
     ports.network.listen(address, host, (service, stream) => {
       if (service === 'cluster') return this.#accept(stream)
+      const calls = new CallMonitor({ clock: host, scheduler: host, log: silentLog }, 1)
+      const streamPorts = { calls, sends: new SendScheduler(host), dataPlane: () => this.plane }
       return new ClientSession(
         stream,
         { address: 'client' },
@@ -95,12 +98,12 @@ export class ReplicaNode {
           callers: new Callers({ clock: host, scheduler: host }),
           options: this.options,
           incarnation,
-          dataPlane: () => this.plane,
+          ...streamPorts,
           isStopping: () => false,
           hasMajority: () => true,
-          calls: new CallMonitor({ clock: host, scheduler: host, log: silentLog }, 1),
+          refusals: calls.refusals,
+          openFeatures: (connection, responses) => new StreamFeatures(streamPorts, connection, responses),
           work: this.#work,
-          sends: new SendScheduler(host),
           relay: {
             isSelf: () => false,
             locate: async () => ({ reach: 'unsupported', roundTripMs: 0 }),
@@ -129,7 +132,7 @@ export class ReplicaNode {
     if (this.topology !== undefined && topology.epoch <= this.topology.epoch) return
     this.topology = topology
     if (this.plane === undefined) {
-      this.plane = new DataPlane(topology, this.self, {
+      this.plane = startDataPlane(topology, this.self, {
         clock: this.host,
         scheduler: this.host,
         log: this.#ports.log ?? silentLog,

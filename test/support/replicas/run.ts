@@ -119,8 +119,8 @@ export async function runReplicas(seed: number, options: RunOptions = {}): Promi
     answered: clients.reduce((sum, client) => sum + client.answered, 0),
     commits: cluster.register.history.length,
     recoveries: driver.recoveries,
-    takeovers: planes.reduce((sum, plane) => sum + plane.replicator.failover.takeovers, 0),
-    synced: planes.reduce((sum, plane) => sum + plane.replicator.syncs.completedSessions, 0),
+    takeovers: planes.reduce((sum, plane) => sum + plane.replicator.takeovers, 0),
+    synced: planes.reduce((sum, plane) => sum + plane.replicator.catchUp.syncs.completedSessions, 0),
     undecided,
   }
 }

@@ -62,7 +62,7 @@ export const SLOW_FILES: readonly string[] = [
   ...testsIn(
     'unit',
     `adapters/process-memory adapters/v8-tuning backup/backup-run cli/cert cli/help engine/index-building.property
-    engine/tag-index fuzz/parsers repository/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash
+    engine/tag-index fuzz/parsers repository/docs integrations/kafka-trail features/inspection/hit-curves snapshot/snapshot-crash
     admin/wrong-arguments admin/export/entry-line backup/restore-run client/codecs/plain-writer client/codecs/value-codec
     engine/table-memory topology/partition-count
     engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property

@@ -10,6 +10,7 @@ import type { RegionId } from '../../../src/kernel/ids.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { type Compression, immediateCompression } from '../../../src/snapshot/compression.ts'
 import type { StoredEntry } from '../../../src/snapshot/entry-record.ts'
 import type { SnapshotManifest } from '../../../src/snapshot/manifest.ts'
@@ -125,7 +126,7 @@ export class SnapshotWorld {
         store: simulatedSnapshotStore(this.disk),
         compression,
         clock: this.host,
-        scheduler: this.host,
+        work: new WorkScheduler(this.host, this.host),
         random: this.random,
         log: silentLog,
         ...(chainMax === undefined ? {} : { chainMax }),

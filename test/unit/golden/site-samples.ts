@@ -2,9 +2,9 @@
  * Golden samples of the messages for regions that are linked to other sites, at protocol version 7 and feature level 7.
  */
 
+import { writeEffectHead, writeNote } from '../../../src/features/sites/site-notes.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { Effect, EffectKind, readEffect } from '../../../src/replication/log/effects.ts'
-import { writeEffectHead, writeNote } from '../../../src/replication/log/site-notes.ts'
 import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
 import type { Layout } from '../../../src/wire/layouts.ts'
 import { beginRequest, Flag, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'

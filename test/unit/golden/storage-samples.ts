@@ -176,7 +176,7 @@ class Bench {
         store,
         compression,
         clock: this.clock,
-        scheduler: this.time,
+        work: new WorkScheduler(this.clock, this.time),
         random: { uint32: () => 0x0102_0304 },
         log: silentLog,
       }),

@@ -1,5 +1,5 @@
 /**
- * Checks that docs/internals/wire-format.md and the pages in docs/internals/replication/ match the code. The examples
+ * Checks that docs/internals/wire-format.md and the pages about replication and features match the code. The examples
  * are sent to a node, and the tables are compared with the constants. Every section and rule that the code cites must
  * exist on the cited page.
  */
@@ -34,10 +34,11 @@ const OVERVIEW = read('docs/internals/replication.md')
 const LOG = read('docs/internals/replication/log.md')
 /** The text of each page about replication, by its path below docs/internals. */
 const TOPICS = new Map<string, string>(
-  readdirSync(join(ROOT, 'docs/internals/replication')).map((file) => [
-    `replication/${file}`,
-    read(`docs/internals/replication/${file}`),
-  ]),
+  ['replication', 'features']
+    .flatMap((folder) => readdirSync(join(ROOT, 'docs/internals', folder)).map((file) => `${folder}/${file}`))
+    // The rules between sites have numbers of their own.
+    .filter((page) => page !== 'features/sites.md')
+    .map((page) => [page, read(`docs/internals/${page}`)]),
 )
 const PAGES = new Map<string, string>([
   ['wire-format.md', WIRE_FORMAT],
@@ -46,7 +47,8 @@ const PAGES = new Map<string, string>([
 ])
 const REPLICATION = [OVERVIEW, ...TOPICS.values()].join('\n')
 /** Matches a citation such as `docs/internals/replication/log.md, "Followers", R17`, or the path of a page alone. */
-const CITATION = /docs\/internals\/((?:wire-format|replication(?:\/[\w-]+)?)\.md)((?:, (?:"[^"]+"|R\d+))*)/g
+const CITATION =
+  /docs\/internals\/((?:wire-format|replication(?:\/[\w-]+)?|features\/(?!sites)[\w-]+)\.md)((?:, (?:"[^"]+"|R\d+))*)/g
 
 /**
  * Returns the bytes of the code block in wire-format.md that is labelled `hex NAME`. In the block, "#" begins a
@@ -259,7 +261,9 @@ it('the documented replication rules have unique numbers, and rule-switch.ts cit
   const source = read('src/kernel/rule-switch.ts')
   const switches = [...source.matchAll(/\(([RX]\d+(?:, R\d+)*)\)\.\s+\*\/\n {2}'([a-z-]+)'/g)]
   expect(switches.map(([, , name]) => name)).toEqual([...SWITCHES])
-  const ofSites = [...read('docs/internals/sites.md').matchAll(/\*\*(X\d+)\./g)].map(([, rule]) => rule)
+  const ofSites = [...read('docs/internals/features/sites.md').matchAll(/\*\*(X\d+)\./g)].map(
+    ([, rule]) => rule,
+  )
   for (const [, numbered] of switches)
     expect([...RULES, ...ofSites]).toEqual(expect.arrayContaining(numbered?.split(', ') ?? []))
 })

@@ -6,6 +6,8 @@
  * Locks are not restored from snapshots, because they may have changed hands since the snapshot was written.
  */
 
+import { type Engine, type EntryIndex, NO_ENTRY } from '../../../engine/engine.ts'
+
 /**
  * Holds a marker entry per partition. After a partition has lost all replicas, it grants no locks for a while (R89),
  * and the marker records that this wait is over.
@@ -46,4 +48,23 @@ export function isHiddenRegion(regionId: number): boolean {
 
 export function isLockRegion(regionId: number): boolean {
   return regionId >= FIRST_LOCK_REGION && regionId < FIRST_CURSOR_REGION
+}
+
+interface KeyOfRegion {
+  readonly regionId: number
+  readonly keyStart: number
+  readonly keyEnd: number
+}
+
+/** Finds the pending record of a key, or returns NO_ENTRY. The key's bytes are in `body`. */
+export function findPendingRecord(
+  engine: Engine,
+  partition: number,
+  key: KeyOfRegion,
+  body: Uint8Array,
+): EntryIndex {
+  const regionId = pendingRegionOf(key.regionId)
+  if (!engine.hasRegion(regionId)) return NO_ENTRY
+  const hash = engine.hashKey(regionId, body, key.keyStart, key.keyEnd)
+  return engine.find(partition, regionId, hash, body, key.keyStart, key.keyEnd)
 }

@@ -17,7 +17,6 @@ import { majorityOf } from '../../../topology/topology.ts'
 import type { Position } from '../../../wire/site-changes.ts'
 import type { Outcome } from '../clients/outcome.ts'
 import { brokenInvariant } from '../invariant.ts'
-import type { Horizon, Resumption } from '../sites/horizon.ts'
 import { NO_RECORD } from './backlog.ts'
 import { BACKUP, changeRole, NO_NODE, PRIMARY, type Role, type RoleName } from './role.ts'
 
@@ -139,12 +138,8 @@ export class Replica {
   termSequence = 0
   /** Monotonic time at which this node began to serve as the successor of another primary. */
   servesSinceMs: number = Number.NEGATIVE_INFINITY
-  /** The position that the last `restart` set. Undefined if the replica has followed the log from its beginning. */
+  /** The position that the last `restart` set, as a new object each time. Undefined if the replica has followed the log from its beginning. */
   restartedAt: Position | undefined
-  /** For regions with other sites: which changes the backlog no longer holds. The keys come from `horizonKey`. */
-  horizons: Map<number, Horizon> | undefined
-  /** Set if the partition started over with the complete log that was saved at an orderly stop. */
-  resumed: Resumption | undefined
   /** At the primary: `commitSequence` when a learner was last promoted. That learner may lack older log records. */
   promotedSequence = 0
   /** Whether another node had a copy in an earlier epoch. */
@@ -307,8 +302,6 @@ export class Replica {
   /** Replaces the log position: when a sync session begins (R40), or when the log starts with loaded or former data. */
   restart(lastEpoch: number, lastSequence: number): void {
     this.restartedAt = { epoch: lastEpoch, sequence: lastSequence }
-    this.horizons = undefined
-    this.resumed = undefined
     this.lastEpoch = lastEpoch
     this.lastSequence = lastSequence
     this.commitSequence = Math.min(this.commitSequence, lastSequence)
