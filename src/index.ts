@@ -14,6 +14,7 @@ export type {
 } from './client/connection/connection-status.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
 export type { StandardSchema } from './client/formats/standard-schema.ts'
+export type { NodeStats, Stats } from './client/inspection/stats.ts'
 export type { KeyArguments, KeyBuilder, KeyPart, KeyPatterns } from './client/keys/key-patterns.ts'
 export type {
   GetOrSetOptions,
@@ -32,8 +33,6 @@ export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './clien
 export type { Batch, BatchResult } from './client/operations/batch.ts'
 export type { Count } from './client/operations/counters.ts'
 export type { AccessControl, Entry } from './client/operations/entry.ts'
-export type { RateLimitResult } from './client/operations/rate-limit.ts'
-export type { NodeStats, Stats } from './client/operations/stats.ts'
 export type {
   CallOptions,
   CloseOptions,
@@ -74,12 +73,13 @@ export {
   type PlacingOptions,
   partitioner,
 } from './client/partitioner.ts'
+export type { RateLimitResult } from './client/rate-limits/rate-limit.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
 export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'
 export type { StoreOptions } from './client/stores/store-options.ts'
 export type { OldVersions } from './client/sweeps/old-versions.ts'
-export type { Change, KeyPattern, Watch } from './client/watching/watch.ts'
+export type { Change, KeyPattern, Watch } from './client/watches/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'
 export type { Bytes, Duration } from './kernel/units.ts'

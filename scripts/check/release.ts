@@ -18,7 +18,7 @@ const SOURCES = {
   export: ['admin/export/entry-line.ts', 'FORMAT'],
   encryptedExport: ['admin/export/encrypted-export.ts', 'FORMAT'],
   encryptedValue: ['client/codecs/encrypted-value.ts', 'ENCRYPTED_FORMAT_VERSION'],
-  watchCursor: ['client/watching/cursor.ts', 'FORMAT_VERSION'],
+  watchCursor: ['client/watches/cursor.ts', 'FORMAT_VERSION'],
   siteMessage: ['wire/site-changes.ts', 'MESSAGE_FORMAT'],
 } as const
 

@@ -14,18 +14,17 @@ import type {
   NotStored,
   StoreError,
 } from './connection/connection-status.ts'
+import type { Stats } from './inspection/stats.ts'
 import type { KeyArguments, KeyBuilder } from './keys/key-patterns.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
 import type { ChannelPattern } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
-import type { Invalidation } from './near/near-caches.ts'
+import type { Invalidation } from './near-caches/near-caches.ts'
 import type { Atomic } from './operations/atomic.ts'
 import type { Batch } from './operations/batch.ts'
 import type { Count } from './operations/counters.ts'
 import type { Entry } from './operations/entry.ts'
-import type { RateLimitResult } from './operations/rate-limit.ts'
-import type { Stats } from './operations/stats.ts'
 import type {
   CallOptions,
   CloseOptions,
@@ -54,11 +53,12 @@ import type {
   WithLockOptions,
 } from './options/methods.ts'
 import type { RegionOptions } from './options/region-options.ts'
+import type { RateLimitResult } from './rate-limits/rate-limit.ts'
 import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
 import type { StoreOptions } from './stores/store-options.ts'
 import type { OldVersions } from './sweeps/old-versions.ts'
-import type { KeyPattern, Watch } from './watching/watch.ts'
+import type { KeyPattern, Watch } from './watches/watch.ts'
 
 /**
  * One region of a cluster. A missing entry reads as `undefined`; `null` is a value. Every method rejects with a

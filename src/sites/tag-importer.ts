@@ -12,7 +12,7 @@
  * wait is not needed for safety. It only keeps an older invalidation from needlessly refusing or removing the value.
  */
 
-import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
+import { invalidateAnnounced } from '../client/tags/announced-tags.ts'
 import { INVALIDATED_TAGS_MAX, Opcode } from '../wire/operations.ts'
 import {
   type ChangedValue,

@@ -9,7 +9,7 @@
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { CallObserver } from '../../observability/call-observer.ts'
 import type { ClientCore } from '../client-core.ts'
-import type { NearCache } from '../near/near-cache.ts'
+import type { NearCache } from '../near-caches/near-cache.ts'
 import type { RegionMeter } from '../observing/region-meter.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { COUNTS_PROGRESS, type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'

@@ -10,7 +10,7 @@ import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.
 import { shown } from '../../kernel/option-checks.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Mismatch } from '../codecs/value-format.ts'
-import type { Invalidation } from '../near/near-caches.ts'
+import type { Invalidation } from '../near-caches/near-caches.ts'
 
 /**
  * `connecting`: no node has answered yet. `degraded`: some nodes do not answer, others do. `disconnected`: no node

@@ -27,11 +27,11 @@ import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
 import { ATTACHED_VALUE_TOO_LARGE, readAttachedEntry } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
-import { isRateLimitState } from '../codecs/rate-limit-state.ts'
-import type { NearRead } from '../near/near-read.ts'
+import type { NearRead } from '../near-caches/near-read.ts'
 import type { Entry } from '../operations/entry.ts'
 import type { CallOrder } from '../order/call-order.ts'
 import type { Reader } from '../order/pending-operation.ts'
+import { isRateLimitState } from '../rate-limits/rate-limit-state.ts'
 
 export interface FetchResult {
   /**

@@ -5,7 +5,7 @@
 
 import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
-import { isImmutable } from '../near/shared-values.ts'
+import { isImmutable } from '../near-caches/shared-values.ts'
 import type { SetMutation } from '../operations/set.ts'
 
 export interface LoadOutcome {

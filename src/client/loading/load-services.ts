@@ -15,7 +15,7 @@ import type { ConnectionStatus, NotStored } from '../connection/connection-statu
 import type { CopyPool } from '../connection/copy-pool.ts'
 import type { LoopTurns } from '../connection/loop-turns.ts'
 import type { OwnWaits } from '../deadlocks/own-waits.ts'
-import type { NearCaches } from '../near/near-caches.ts'
+import type { NearCaches } from '../near-caches/near-caches.ts'
 import type { ClientMeter } from '../observing/client-meter.ts'
 
 /** What loads need of a client. */

@@ -4,7 +4,7 @@
  */
 
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
-import { isImmutable } from '../near/shared-values.ts'
+import { isImmutable } from '../near-caches/shared-values.ts'
 import type { GetOrSetOptions, Loader, WrapOptions } from './load-options.ts'
 
 const KEY_FUNCTION_ADVICE = "give a function, such as { key: (id) => 'user:' + id }"

@@ -4,7 +4,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import type { ErrorCode } from '../../kernel/errors.ts'
 import type { CallObserver } from '../../observability/call-observer.ts'
 import type { Call } from '../calls/pending.ts'
-import type { NearCaches } from '../near/near-caches.ts'
+import type { NearCaches } from '../near-caches/near-caches.ts'
 import type { DurationHistogram } from './durations.ts'
 import { RegionMeter } from './region-meter.ts'
 

@@ -22,8 +22,8 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { durabilityFor, replicationOf } from '../calls/replication.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
-import type { NearCaches } from '../near/near-caches.ts'
-import type { NearStream } from '../near/near-stream.ts'
+import type { NearCaches } from '../near-caches/near-caches.ts'
+import type { NearStream } from '../near-caches/near-stream.ts'
 import {
   type CountOptions,
   durabilityCode,
@@ -36,9 +36,9 @@ import {
 import type { Method, RateLimitOptions } from '../options/methods.ts'
 import type { CallOrder } from '../order/call-order.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
+import { RateLimitMutation, type RateLimitResult } from '../rate-limits/rate-limit.ts'
 import { type Count, CountMutation, IncrementMutation } from './counters.ts'
 import { DeleteMutation } from './delete.ts'
-import { RateLimitMutation, type RateLimitResult } from './rate-limit.ts'
 import { ReturningMutation } from './returned-values.ts'
 import { checkSize, setMutation } from './set.ts'
 

@@ -22,8 +22,8 @@ import type {
   WriteOptions,
 } from '../options/client-options.ts'
 import type { Method, RateLimitOptions } from '../options/methods.ts'
+import type { RateLimitResult } from '../rate-limits/rate-limit.ts'
 import type { Count } from './counters.ts'
-import type { RateLimitResult } from './rate-limit.ts'
 
 export type BatchResult<V> =
   /** `getAndDelete` and `getAndTouch` return the value, or `undefined` if there was none. */

@@ -9,8 +9,8 @@ import { encodeTags } from '../calls/mutation.ts'
 import type { Link } from '../calls/pending.ts'
 import { ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { MISS } from '../near/near-cache.ts'
-import { mayUseNearCache, NearRead, stalenessOf } from '../near/near-read.ts'
+import { MISS } from '../near-caches/near-cache.ts'
+import { mayUseNearCache, NearRead, stalenessOf } from '../near-caches/near-read.ts'
 import { type ReadOptions, readCode } from '../options/client-options.ts'
 
 /** A `get` without options is the hottest path, so it bypasses `calls.enter` and allocates as little as possible. */

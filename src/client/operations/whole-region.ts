@@ -8,10 +8,10 @@ import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { replicationOf } from '../calls/replication.ts'
 import { RegionHandle } from '../calls/target.ts'
+import { type NodeStats, parseNodeStats, type Stats, sumStats } from '../inspection/stats.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
-import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
 /**
  * How a call paces itself through the partitions of a region. After each step it pauses for as long as the step took,

@@ -37,7 +37,7 @@ import type { CallOptions } from '../options/client-options.ts'
 import type { KeyReservation } from '../order/key-reservation.ts'
 import { LateEntries } from '../order/late-entries.ts'
 import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
-import type { InvalidationStamps } from './given-stamps.ts'
+import type { InvalidationStamps } from '../tags/given-stamps.ts'
 
 /**
  * What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the

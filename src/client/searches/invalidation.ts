@@ -6,16 +6,16 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import { ignoredArguments, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { sendsToOtherSites } from '../calls/site-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
 import { clearAtOtherSites } from '../operations/whole-region.ts'
 import type { CallOptions } from '../options/client-options.ts'
+import { sendsToOtherSites } from '../sites/site-call.ts'
+import { invalidateTags } from '../tags/tag-invalidation.ts'
 import { invalidateAfterWrites } from './earlier-writes.ts'
 import { literalStart } from './literal-start.ts'
 import { encodePattern } from './scan.ts'
-import { invalidateTags } from './tag-invalidation.ts'
 import { keysToDelete } from './thorough-scan.ts'
 
 /**

@@ -11,8 +11,8 @@ import type { Topology } from '../../topology/topology.ts'
 import { Opcode } from '../../wire/operations.ts'
 import type { SearchAnswer } from '../../wire/searches.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { PartitionList, SearchCall, type SearchOperation } from '../calls/search-call.ts'
 import type { CallOptions } from '../options/client-options.ts'
+import { PartitionList, SearchCall, type SearchOperation } from './search-call.ts'
 
 /**
  * Runs the operation until every partition is covered. Each request gets the whole timeout of the call.

@@ -5,7 +5,7 @@
  * and never waits for a failover, and several connections can share one fetch.
  */
 
-import type { Stats } from '../../client/operations/stats.ts'
+import type { Stats } from '../../client/inspection/stats.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Database } from '../data/database.ts'

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { parsePlace } from '../../../src/backup/backup-location.ts'
-import { decodeCursor, encodeCursor } from '../../../src/client/watching/cursor.ts'
+import { decodeCursor, encodeCursor } from '../../../src/client/watches/cursor.ts'
 import { parseClusterConfig } from '../../../src/config/load.ts'
 import { parseSchedule } from '../../../src/jobs/schedule.ts'
 import { parseAddress } from '../../../src/kernel/address.ts'

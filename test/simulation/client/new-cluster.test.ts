@@ -1,7 +1,7 @@
 /** Tests that clients keep working when their cluster is replaced by a new cluster at the same addresses. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
-import type { Change } from '../../../src/client/watching/watch.ts'
+import type { Change } from '../../../src/client/watches/watch.ts'
 import type { NodeOptions } from '../../../src/control/node-options.ts'
 import { type CacheError, toCacheError } from '../../../src/kernel/errors.ts'
 import { createTestCluster, memoryStore, TestCluster, type TestNode } from '../../../src/testing/index.ts'

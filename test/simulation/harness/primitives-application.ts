@@ -7,7 +7,7 @@
  * effect.
  */
 
-import type { RateLimitResult } from '../../../src/client/operations/rate-limit.ts'
+import type { RateLimitResult } from '../../../src/client/rate-limits/rate-limit.ts'
 import { integerBetween, uniform } from '../../../src/kernel/random.ts'
 import type { HistoryInput, HistoryOp, HistoryOutput } from '../../../src/testing/history.ts'
 import { type RecordingPorts, recordCall } from './recorded-call.ts'

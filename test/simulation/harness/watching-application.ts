@@ -7,7 +7,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
-import type { Change, Watch } from '../../../src/client/watching/watch.ts'
+import type { Change, Watch } from '../../../src/client/watches/watch.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/timing/sleep.ts'

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { Invalidation } from '../../../src/client/near/near-caches.ts'
+import type { Invalidation } from '../../../src/client/near-caches/near-caches.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 

@@ -5,7 +5,7 @@
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { Change } from '../../../src/client/watching/watch.ts'
+import type { Change } from '../../../src/client/watches/watch.ts'
 import type { Engine } from '../../../src/engine/engine.ts'
 import {
   createTestCluster,

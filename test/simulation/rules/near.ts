@@ -4,7 +4,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
-import type { NearCacheOptions } from '../../../src/client/near/near-options.ts'
+import type { NearCacheOptions } from '../../../src/client/near-caches/near-options.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import type { Schedule } from './schedule.ts'
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import { invalidateAnnounced } from '../../../src/client/searches/announced-tags.ts'
+import { invalidateAnnounced } from '../../../src/client/tags/announced-tags.ts'
 import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { direct, type Synchronizer, synchronizer } from '../../../src/sites/index.ts'
 import { SiteClient } from '../../../src/sites/site-client.ts'

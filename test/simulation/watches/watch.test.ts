@@ -5,7 +5,7 @@
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { Change, Watch } from '../../../src/client/watching/watch.ts'
+import type { Change, Watch } from '../../../src/client/watches/watch.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { sized } from '../../support/runner/test-size.ts'

@@ -1,7 +1,7 @@
 /** Golden samples of the frames that nodes and clients exchange to keep near caches up to date. */
 
-import { NearStream } from '../../../src/client/near/near-stream.ts'
-import { TaggedEntries } from '../../../src/client/near/tagged-entries.ts'
+import { NearStream } from '../../../src/client/near-caches/near-stream.ts'
+import { TaggedEntries } from '../../../src/client/near-caches/tagged-entries.ts'
 import { Engine } from '../../../src/engine/engine.ts'
 import { EntryDraft } from '../../../src/engine/entry-draft.ts'
 import { NearCacheTracker } from '../../../src/features/near-caches/near-cache-tracker.ts'

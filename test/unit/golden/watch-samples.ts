@@ -1,7 +1,7 @@
 /** Golden samples of the frames for watching entries, at protocol version 4. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
-import type { Change, Watch } from '../../../src/client/watching/watch.ts'
+import type { Change, Watch } from '../../../src/client/watches/watch.ts'
 import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 

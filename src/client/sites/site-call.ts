@@ -8,12 +8,12 @@ import { isLinked, isSender } from '../../topology/sites.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { type Opcode, ReadCode, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type Deadline, OneCall } from './call.ts'
-import type { Call, Link } from './pending.ts'
-import { requireOpcodeSupport } from './protocol-version.ts'
-import { expectStatus } from './read-call.ts'
-import type { RegionCalls } from './region-calls.ts'
-import type { RegionHandle, Target } from './target.ts'
+import { type Deadline, OneCall } from '../calls/call.ts'
+import type { Call, Link } from '../calls/pending.ts'
+import { requireOpcodeSupport } from '../calls/protocol-version.ts'
+import { expectStatus } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { RegionHandle, Target } from '../calls/target.ts'
 
 export interface SiteOperation<T> {
   readonly opcode: Opcode

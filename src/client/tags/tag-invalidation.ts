@@ -9,14 +9,14 @@ import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../
 import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { sendsToOtherSites } from '../calls/site-call.ts'
 import { forEachPartitionPaced, type Pacing } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
+import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
+import { partitionsOf, search } from '../searches/search.ts'
+import { sendsToOtherSites } from '../sites/site-call.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
-import { invalidateAfterWrites } from './earlier-writes.ts'
 import { InvalidationStamps } from './given-stamps.ts'
-import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
 const TAG_BYTES_PER_REQUEST = 32 * 1024

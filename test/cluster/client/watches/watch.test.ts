@@ -4,10 +4,10 @@
  */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import type { Cache } from '../../../src/client/cache.ts'
-import type { Change } from '../../../src/client/watching/watch.ts'
-import { SeededRandom } from '../../../src/kernel/random.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import type { Cache } from '../../../../src/client/cache.ts'
+import type { Change } from '../../../../src/client/watches/watch.ts'
+import { SeededRandom } from '../../../../src/kernel/random.ts'
+import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
 
 let cluster: TestCluster
 let cache: Cache

@@ -1,11 +1,11 @@
 /** Tests `getOrSet` on virtual time, checking how often loaders run and which values callers get. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
-import type { Cache } from '../../../src/client/cache.ts'
-import type { GetOrSetOptions, LoaderContext } from '../../../src/client/loading/load-options.ts'
-import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import type { Cache } from '../../../../src/client/cache.ts'
+import type { GetOrSetOptions, LoaderContext } from '../../../../src/client/loading/load-options.ts'
+import type { ConnectOptions } from '../../../../src/client/options/client-options.ts'
+import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
+import type { VirtualTime } from '../../../../src/testing/virtual-time.ts'
 
 interface Bench {
   readonly cluster: TestCluster

@@ -4,16 +4,16 @@
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { Cache } from '../../../src/client/cache.ts'
-import { openLazyClient } from '../../../src/client/cache-client.ts'
-import { BUFFERED_MAX, Inbox } from '../../../src/client/messages/subscription.ts'
-import { resolveSettings } from '../../../src/client/options/client-options.ts'
-import type { CacheError } from '../../../src/kernel/errors.ts'
-import { SeededRandom } from '../../../src/kernel/random.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { FrameType } from '../../../src/wire/frames.ts'
-import { openBench } from '../../support/clients/client-on-loopback.ts'
-import { cacheErrorOf } from '../../support/clients/failures.ts'
+import type { Cache } from '../../../../src/client/cache.ts'
+import { openLazyClient } from '../../../../src/client/cache-client.ts'
+import { BUFFERED_MAX, Inbox } from '../../../../src/client/messages/subscription.ts'
+import { resolveSettings } from '../../../../src/client/options/client-options.ts'
+import type { CacheError } from '../../../../src/kernel/errors.ts'
+import { SeededRandom } from '../../../../src/kernel/random.ts'
+import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
+import { FrameType } from '../../../../src/wire/frames.ts'
+import { openBench } from '../../../support/clients/client-on-loopback.ts'
+import { cacheErrorOf } from '../../../support/clients/failures.ts'
 
 let cluster: TestCluster
 let cache: Cache

@@ -14,10 +14,10 @@ import {
   readAnswer,
 } from '../../wire/site-requests.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import type { SearchOperation } from '../calls/search-call.ts'
-import { SiteCall } from '../calls/site-call.ts'
 import type { CallOptions } from '../options/client-options.ts'
-import { search } from './search.ts'
+import { search } from '../searches/search.ts'
+import type { SearchOperation } from '../searches/search-call.ts'
+import { SiteCall } from '../sites/site-call.ts'
 
 /**
  * Announces the invalidation to the other sites, and then carries it out in this site.

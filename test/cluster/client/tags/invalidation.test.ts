@@ -1,10 +1,10 @@
 /** Tests tags and invalidation on virtual time. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
-import type { Cache } from '../../../src/client/cache.ts'
-import type { SetOptions } from '../../../src/client/options/client-options.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
+import type { Cache } from '../../../../src/client/cache.ts'
+import type { SetOptions } from '../../../../src/client/options/client-options.ts'
+import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
+import { GuardedCluster } from '../../../support/clusters/guarded-cluster.ts'
 
 async function open(nodes = 1): Promise<{ cluster: TestCluster; cache: Cache }> {
   const cluster = await createTestCluster({ nodes, node: { partitionCount: 32 } })

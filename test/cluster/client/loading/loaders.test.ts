@@ -1,9 +1,9 @@
 /** Tests the arguments and results of loaders and wrapped functions, and when their values are stored. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import type { Cache } from '../../../src/client/cache.ts'
-import type { NotStored } from '../../../src/client/connection/connection-status.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import type { Cache } from '../../../../src/client/cache.ts'
+import type { NotStored } from '../../../../src/client/connection/connection-status.ts'
+import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
 
 let cluster: TestCluster
 let cache: Cache

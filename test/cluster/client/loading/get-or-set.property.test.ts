@@ -5,8 +5,8 @@
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { createTestCluster } from '../../../src/testing/test-cluster.ts'
-import { sized } from '../../support/runner/test-size.ts'
+import { createTestCluster } from '../../../../src/testing/test-cluster.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const KEYS = ['a', 'b'] as const
 const TTL_MS = 120_000

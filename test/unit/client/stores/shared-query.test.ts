@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
-import { SharedQuery } from '../../../src/client/stores/shared-query.ts'
-import { sleep } from '../../../src/kernel/timing/sleep.ts'
-import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import { SharedQuery } from '../../../../src/client/stores/shared-query.ts'
+import { sleep } from '../../../../src/kernel/timing/sleep.ts'
+import { VirtualTime } from '../../../../src/testing/virtual-time.ts'
 
 function databaseThatTakes(queryMs: number) {
   const time = new VirtualTime()

@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { resolveNearCache, warnWithoutNearCache } from '../../../src/client/near/near-options.ts'
+import { resolveNearCache, warnWithoutNearCache } from '../../../../src/client/near-caches/near-options.ts'
 
 describe('the options of near caches', () => {
   it.each<[unknown, RegExp]>([

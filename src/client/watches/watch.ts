@@ -1,0 +1,367 @@
+/**
+ * Delivers the changes of watched entries to the application, by long-polling the log of each partition
+ * (docs/guide/locks-messages-rate-limits.md, "Watching entries").
+ *
+ * Invariant: every committed change after the position at which the watch began is delivered once and in the order of
+ * its partition, or a change of type `missed` stands in its place.
+ *
+ * At most one request per partition is in flight. No request is sent while the buffer of unread changes is full, so a
+ * slow reader loses nothing that the nodes still have.
+ */
+
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Random } from '../../kernel/random.ts'
+import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
+import type { CallServices, Deadline } from '../calls/call.ts'
+import type { Link } from '../calls/pending.ts'
+import { type CursorScope, encodeCursor } from './cursor.ts'
+import { PositionHistory, type PositionSnapshot } from './trail.ts'
+import { type Section, WatchCall, type WatchedName } from './watch-call.ts'
+
+/** The keys that match a glob pattern (`* ? [abc] \`). */
+export interface KeyPattern {
+  readonly pattern: string
+}
+
+/** A change of an entry. */
+export type Change<V = unknown> = {
+  /** Pass it as `from` to go on after this change. */
+  readonly cursor: string
+} & (
+  | {
+      readonly type: 'set'
+      readonly key: string
+      /** The new value, or undefined if it is larger than 64 KiB. Read it with `get` in that case. */
+      readonly value: V | undefined
+    }
+  | { readonly type: 'delete' | 'expire' | 'evict'; readonly key: string }
+  /** Changes are missing here, or the region was cleared: read again what you need. */
+  | { readonly type: 'missed' }
+)
+
+/** Read the changes with `for await`; leaving the loop closes the watch. */
+export interface Watch<V = unknown> extends AsyncIterable<Change<V>>, AsyncDisposable {
+  /** Pass it as `from` to go on after the last change that was read. */
+  readonly cursor: string
+  /** Whether the watch was ended by `close`, by its signal, or by closing the client. */
+  readonly closed: boolean
+  close(): Promise<void>
+}
+
+/** Polling pauses when the unread changes reach this number or this size. */
+const UNREAD_MAX = 1000
+const UNREAD_BYTES_MAX = 16 * 1024 * 1024
+/** How long a node may wait for a change before it answers. */
+const LONG_POLL_MS = 1000
+const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
+
+export interface WatchServices extends CallServices {
+  readonly scheduler: Scheduler
+  readonly random: Random
+  /** The time limit of calls without a timeout of their own. */
+  deadline(options: undefined): Deadline
+}
+
+/** The log positions for a watch that starts now, and the cluster and region to which they belong. */
+export interface WatchStart {
+  readonly scope: CursorScope
+  readonly positions: readonly LogPosition[]
+}
+
+interface UnreadChange {
+  readonly change: Change
+  readonly after: PositionSnapshot
+  readonly bytes: number
+}
+
+type Reader = (result: IteratorResult<Change, undefined>) => void
+
+export class OpenWatch implements Watch {
+  readonly #keyOrPattern: WatchedName
+  readonly #services: WatchServices
+  /** Returns where a watch would start under the current topology. @throws CacheError UNKNOWN_REGION */
+  readonly #currentStart: () => WatchStart
+  #scope: CursorScope
+  #history: PositionHistory
+  /** The position from which to continue, for each partition that has no request in flight. */
+  readonly #idlePositions = new Map<number, LogPosition>()
+  /** Maps the timer of each `#sleep` to its resolver, so that `close` can end the sleep early. */
+  readonly #timers = new Map<Timer, () => void>()
+  #unreadChanges: UnreadChange[] = []
+  #unreadBytes = 0
+  readonly #readers: Reader[] = []
+  /** The positions after the last change that the application has read. */
+  #readPositions: PositionSnapshot
+  #consecutiveFailures = 0
+  #hasStarted = false
+  #closed = false
+  #wasRefused = false
+  /** Called when the watch ends. */
+  onEnd: (() => void) | undefined
+  /**
+   * Called the first time that a node denies permission. Polling continues, so the watch resumes once it is allowed.
+   */
+  onPermissionDenied: (error: CacheError) => void = warnOfRefusal
+
+  /** @param from the positions of an earlier watch. A partition that has none reports a `missed` change. */
+  constructor(
+    keyOrPattern: WatchedName,
+    services: WatchServices,
+    start: () => WatchStart,
+    from: ReadonlyMap<number, LogPosition> | undefined,
+  ) {
+    this.#keyOrPattern = keyOrPattern
+    this.#services = services
+    this.#currentStart = start
+    const { scope, positions } = start()
+    this.#scope = scope
+    this.#history = new PositionHistory(scope)
+    for (const position of positions)
+      this.#idlePositions.set(
+        position.partition,
+        from === undefined ? position : (from.get(position.partition) ?? invalidPosition(position)),
+      )
+    this.#readPositions = this.#history.snapshot()
+  }
+
+  get closed(): boolean {
+    return this.#closed
+  }
+
+  get cursor(): string {
+    const { scope, positions } =
+      this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions : this.#history.snapshot()
+    return encodeCursor(scope, positions())
+  }
+
+  /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
+  async begin(deadline: Deadline, onCall: (call: WatchCall) => void): Promise<void> {
+    // Record the starting positions, so that the cursor is valid even if the watch is closed before any change.
+    for (const position of this.#idlePositions.values()) if (position.next > 0) this.#history.step(position)
+    this.#readPositions = this.#history.snapshot()
+    let remainingPartitions = new Set(this.#idlePositions.keys())
+    while (remainingPartitions.size > 0 && !this.#closed) {
+      const groups = this.#groupByPrimary([...remainingPartitions])
+      const answers = await Promise.all(
+        groups.map((group) => this.#requestChanges(group, 0, deadline, onCall)),
+      )
+      const sections = answers.flat()
+      for (const section of sections) this.#applySection(section)
+      remainingPartitions = new Set(movedPartitions(sections))
+      if (remainingPartitions.size > 0) await this.#sleep(RETRY.firstMs)
+    }
+    if (this.#unreadChanges.length === 0) this.#readPositions = this.#history.snapshot()
+    this.#hasStarted = true
+    this.#pollIdle()
+  }
+
+  close(): Promise<void> {
+    if (this.#closed) return Promise.resolve()
+    this.#closed = true
+    this.#readPositions = this.#unreadChanges.length === 0 ? this.#history.snapshot() : this.#readPositions
+    this.#unreadChanges = []
+    for (const [timer, wake] of this.#timers) {
+      timer.cancel()
+      wake()
+    }
+    this.#timers.clear()
+    this.onEnd?.()
+    for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
+    return Promise.resolve()
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<Change, undefined> {
+    return {
+      next: () => this.#next(),
+      return: async () => {
+        await this.close()
+        return { done: true, value: undefined }
+      },
+    }
+  }
+
+  #next(): Promise<IteratorResult<Change, undefined>> {
+    if (this.#closed) return Promise.resolve({ done: true, value: undefined })
+    const next = this.#unreadChanges.shift()
+    if (next === undefined) return new Promise((resolve) => this.#readers.push(resolve))
+    this.#readPositions = next.after
+    this.#unreadBytes -= next.bytes
+    this.#pollIdle()
+    return Promise.resolve({ done: false, value: next.change })
+  }
+
+  /** Polls all partitions that have no request in flight, unless the buffer is full. */
+  #pollIdle(): void {
+    if (this.#closed || !this.#hasStarted || this.#idlePositions.size === 0) return
+    if (this.#unreadChanges.length >= UNREAD_MAX || this.#unreadBytes >= UNREAD_BYTES_MAX) return
+    this.#restartIfRecreated()
+    for (const group of this.#groupByPrimary([...this.#idlePositions.keys()])) void this.#poll(group)
+  }
+
+  /** Starts over, with a `missed` change, if the region or the cluster has been recreated. */
+  #restartIfRecreated(): void {
+    try {
+      const { scope, positions } = this.#currentStart()
+      if (scope.regionId === this.#scope.regionId && scope.clusterId === this.#scope.clusterId) return
+      this.#scope = scope
+      this.#history = new PositionHistory(scope)
+      this.#idlePositions.clear()
+      for (const position of positions) this.#idlePositions.set(position.partition, invalidPosition(position))
+    } catch {
+      // The region does not exist at present. The requests will fail and be retried.
+    }
+  }
+
+  async #poll(group: readonly LogPosition[]): Promise<void> {
+    const { clock, router } = this.#services
+    const scope = this.#scope
+    for (const { partition } of group) this.#idlePositions.delete(partition)
+    const begunMs = clock.nowMs()
+    let toRetry: number[] = []
+    let pauseMs = 0
+    try {
+      const sections = await this.#requestChanges(group, LONG_POLL_MS, this.#services.deadline(undefined))
+      // If the cluster was recreated, the answer is discarded, because the request held positions in the old cluster's
+      // logs.
+      if (router.topology.clusterId !== scope.clusterId) this.#restartIfRecreated()
+      if (this.#closed || scope !== this.#scope) return this.#pollIdle()
+      this.#consecutiveFailures = 0
+      toRetry = movedPartitions(sections)
+      for (const position of group)
+        if (!toRetry.includes(position.partition)) this.#idlePositions.set(position.partition, position)
+      for (const section of sections) this.#applySection(section)
+      if (toRetry.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
+        pauseMs = RETRY.firstMs
+    } catch (error) {
+      const failure = toCacheError(error)
+      // CLOSED without a node means that this client was closed, which ends the watch.
+      if (failure.code === 'CLOSED' && failure.node === undefined) await this.close()
+      if (this.#closed || scope !== this.#scope) return
+      if (failure.code === 'PERMISSION_DENIED' && !this.#wasRefused) {
+        this.#wasRefused = true
+        this.onPermissionDenied(failure)
+      }
+      toRetry = group.map(({ partition }) => partition)
+      pauseMs = backoffMs(RETRY, this.#consecutiveFailures++, this.#services.random)
+    }
+    if (pauseMs > 0) await this.#sleep(pauseMs)
+    if (scope === this.#scope)
+      for (const position of group)
+        if (toRetry.includes(position.partition)) this.#idlePositions.set(position.partition, position)
+    this.#pollIdle()
+  }
+
+  #requestChanges(
+    group: readonly LogPosition[],
+    waitMs: number,
+    { deadlineMs, timeoutMs }: Deadline,
+    onCall?: (call: WatchCall) => void,
+  ): Promise<readonly Section[]> {
+    const { router, values, clock } = this.#services
+    // The node waits for at most half of the remaining time, so that an empty answer arrives before the deadline.
+    const waitMsMax = Math.max(0, Math.min(waitMs, Math.floor((deadlineMs - clock.nowMs()) / 2)))
+    const call = new WatchCall(this.#keyOrPattern, group, waitMsMax, values, { deadlineMs, timeoutMs })
+    onCall?.(call)
+    if (!call.settled) router.submit(call, 0)
+    return call.promise
+  }
+
+  /** Groups the positions of these partitions by their primary. */
+  #groupByPrimary(partitions: readonly number[]): LogPosition[][] {
+    const groups = new Map<Link | undefined, LogPosition[]>()
+    for (const partition of partitions) {
+      const position = this.#idlePositions.get(partition)
+      if (position === undefined) continue
+      const primary = this.#services.router.primaryOf(partition)
+      const group = groups.get(primary)
+      if (group === undefined) groups.set(primary, [position])
+      else group.push(position)
+    }
+    return [...groups.values()]
+  }
+
+  #applySection({ state, changes, end }: Section): void {
+    if (state === SectionState.elsewhere) return
+    for (const { kind, key, value, valueBytes, isUnreadable, at } of changes) {
+      this.#history.step(at)
+      const name = this.#keyOrPattern.key ?? key.slice(this.#keyOrPattern.region.prefix.length)
+      const type = CHANGE_TYPES[kind]
+      if (type === undefined || isUnreadable) this.#addMissed()
+      else this.#addChange(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
+    }
+    this.#history.step(end)
+    this.#idlePositions.set(end.partition, end)
+    if (state === SectionState.gap) this.#addMissed()
+  }
+
+  /** Adds a `missed` change. Consecutive unread ones are merged. */
+  #addMissed(): void {
+    if (this.#unreadChanges.at(-1)?.change.type === 'missed') this.#unreadChanges.pop()
+    this.#addChange({ type: 'missed' }, 0)
+  }
+
+  #addChange(fields: ChangeWithoutCursor, bytes: number): void {
+    if (this.#closed) return
+    const after = this.#history.snapshot()
+    const change = Object.defineProperty(fields, 'cursor', {
+      enumerable: true,
+      get: () => encodeCursor(after.scope, after.positions()),
+    }) as Change
+    const reader = this.#readers.shift()
+    if (reader === undefined) {
+      this.#unreadChanges.push({ change, after, bytes })
+      this.#unreadBytes += bytes
+      return
+    }
+    this.#readPositions = after
+    reader({ done: false, value: change })
+  }
+
+  /** Waits for `ms`, or until the watch is closed. */
+  #sleep(ms: number): Promise<void> {
+    if (this.#closed) return Promise.resolve()
+    return new Promise((resolve) => {
+      const timer = this.#services.scheduler.after(ms, () => {
+        this.#timers.delete(timer)
+        resolve()
+      })
+      this.#timers.set(timer, resolve)
+    })
+  }
+}
+
+type ChangeWithoutCursor =
+  | { readonly type: 'set'; readonly key: string; readonly value: unknown }
+  | { readonly type: 'delete' | 'expire' | 'evict'; readonly key: string }
+  | { readonly type: 'missed' }
+
+const CHANGE_TYPES: Readonly<Record<number, 'set' | 'delete' | 'evict' | 'expire' | undefined>> = {
+  [ChangeKind.set]: 'set',
+  [ChangeKind.setLarge]: 'set',
+  [ChangeKind.deleted]: 'delete',
+  [ChangeKind.evicted]: 'evict',
+  [ChangeKind.expired]: 'expire',
+}
+
+function warnOfRefusal({ message }: CacheError): void {
+  process.emitWarning(`a watch reports no changes until its permission is back: ${message}`, {
+    type: 'CacheWarning',
+    code: 'RINGCACHE_WATCH_REFUSED',
+  })
+}
+
+/** Returns a position that is in no log. The node answers it with a gap and the position from which to continue. */
+function invalidPosition({ partition }: LogPosition): LogPosition {
+  return { partition, epoch: 0xffff_ffff, next: 1, record: 0 }
+}
+
+/** The partitions that belong to another node. */
+function movedPartitions(sections: readonly Section[]): number[] {
+  return sections.filter(({ state }) => state === SectionState.elsewhere).map(({ end }) => end.partition)
+}
