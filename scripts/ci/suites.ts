@@ -232,7 +232,7 @@ export const SUITES: readonly Suite[] = [
     files: below('test/simulation', 'call-order/ client/ steady/'),
     covers: below(
       'src',
-      'client/calls/ client/connection/ consensus/ control/ membership/ replication/ topology/',
+      'client/calls/ client/connection/ client/searches/ consensus/ control/ membership/ replication/ topology/',
     ),
   },
   {
@@ -241,7 +241,7 @@ export const SUITES: readonly Suite[] = [
     files: ['test/simulation/'],
     covers: below(
       'src',
-      'client/connection/ consensus/ control/ features/ membership/ replication/ sites/ topology/',
+      'client/connection/ client/sites/ consensus/ control/ features/ membership/ replication/ sites/ topology/',
     ),
   },
   {

@@ -27,6 +27,7 @@ import type {
 } from './connection/connection-status.ts'
 import { formatOf } from './formats/region-format.ts'
 import type { Stats } from './inspection/stats.ts'
+import { regionStats } from './inspection/stats.ts'
 import { generateKey, type KeyArguments, type KeyBuilder, registerKeyPattern } from './keys/key-patterns.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import { getOrSet, getOrSetMany } from './loading/loading-calls.ts'
@@ -50,7 +51,7 @@ import { deleteMany, getMany } from './operations/many-keys.ts'
 import { getTimed, getWithoutOptions, read, withFallback } from './operations/reads.ts'
 import { changeAndReturn } from './operations/returned-values.ts'
 import { setMutation } from './operations/set.ts'
-import { clearRegion, regionStats } from './operations/whole-region.ts'
+import { clearRegion } from './operations/whole-region.ts'
 import { refuseArguments } from './options/call-options.ts'
 import {
   type CallOptions,
@@ -175,16 +176,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return write(this.#calls, 'set', key, fourth === undefined ? options : undefined, (checkedOptions) => {
       if (fourth !== undefined) refuseArguments('set', [options, fourth, fifth, sixth])
       const { core, region, defaults } = this.#calls
-      return setMutation(
-        core.values,
-        region,
-        key,
-        value,
-        checkedOptions,
-        defaults,
-        core.valueBytesMax,
-        core.copies,
-      )
+      return setMutation(core, region, key, value, checkedOptions, defaults)
     }) as Promise<Version | SetResult<V>>
   }
 

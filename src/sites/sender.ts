@@ -11,9 +11,7 @@
  */
 
 import type { Link } from '../client/calls/pending.ts'
-import { ReadCall } from '../client/calls/read-call.ts'
-import { type RawValue, RawValueCodec } from '../client/codecs/raw-value.ts'
-import type { Entry } from '../client/operations/entry.ts'
+import { readRawEntry } from '../client/operations/reads.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import type { Backoff } from '../kernel/timing/backoff.ts'
 import { GrowingLimit } from '../kernel/timing/growing-limit.ts'
@@ -303,22 +301,8 @@ export class Sender {
    * @returns the change with its value, or undefined if the entry no longer has that value
    */
   async #withValue(change: SiteChange, version: Position): Promise<SiteChange | undefined> {
-    const { core, calls } = this.#client
-    const { router, clock, signals } = core
-    const raw = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
     const key = Buffer.from(change.name).toString()
-    const read = new ReadCall(
-      raw,
-      calls.region,
-      key,
-      Opcode.getEntry,
-      ReadCode.primary,
-      0,
-      core.deadline(REMOTE_CALL_OPTIONS),
-      undefined,
-    )
-    // The cast is safe, because `getEntry` with a `RawValueCodec` returns an `Entry<RawValue>`.
-    const entry = (await calls.send(read, undefined)) as Entry<RawValue> | undefined
+    const entry = await readRawEntry(this.#client.calls, key, ReadCode.primary, REMOTE_CALL_OPTIONS)
     if (entry === undefined || change.value === undefined) return undefined
     const { partitionEpoch, sequence } = entry.valueVersion
     if (partitionEpoch !== version.epoch || sequence !== version.sequence) return undefined

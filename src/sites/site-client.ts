@@ -8,9 +8,10 @@ import { CacheClient } from '../client/cache-client.ts'
 import { RegionCalls } from '../client/calls/region-calls.ts'
 import { RegionHandle } from '../client/calls/target.ts'
 import type { ClientCore } from '../client/client-core.ts'
+import { groupBy } from '../client/group-by.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
 import { refuseOtherVersion } from '../client/other-package.ts'
-import { SiteCall, type SiteOperation } from '../client/sites/site-call.ts'
+import { describeSiteOperation, type SiteOperation } from '../client/sites/site-call.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
@@ -68,9 +69,7 @@ export class SiteClient {
   }
 
   ask<T>(what: SiteOperation<T>, options?: CallOptions): Promise<T> {
-    const { core, calls } = this
-    const call = new SiteCall(calls.region, what, core.deadline(options))
-    return calls.send(call, options)
+    return this.calls.request(describeSiteOperation(this.calls.region, what), options)
   }
 
   /**
@@ -81,12 +80,9 @@ export class SiteClient {
     const { router } = this.core
     if (!router.hasTopology) return [[...items]]
     const { firstPartition, partitionCount } = this.calls.region.group(router.topology)
-    const groups = new Map<number | undefined, T[]>()
-    for (const item of items) {
-      const primary = router.topology.partitions[firstPartition + (streamOf(item) % partitionCount)]?.primary
-      if (groups.get(primary)?.push(item) === undefined) groups.set(primary, [item])
-    }
-    return [...groups.values()]
+    const primaryOf = (item: T): number | undefined =>
+      router.topology.partitions[firstPartition + (streamOf(item) % partitionCount)]?.primary
+    return [...groupBy(items, primaryOf).values()]
   }
 }
 

@@ -5,8 +5,7 @@
  */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
-import { ReadCode } from '../../wire/operations.ts'
+import type { CacheError } from '../../kernel/errors.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
@@ -15,6 +14,7 @@ import type { PendingOperation } from '../order/pending-operation.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
 import type { Signals } from './signals.ts'
+import { signalError } from './signals.ts'
 
 export interface CallServices {
   readonly router: Router
@@ -48,7 +48,7 @@ export abstract class OneCall<T> {
    * True while the answer to an attempt that was rerouted to another node is being read. Only the new node's answer
    * counts, so this one must neither settle the call nor finish its operation id.
    */
-  protected isReadingLateResult = false
+  isReadingLateResult = false
   /** Set only in a client inside a node (`ClientPorts.beforeDownload`). Other calls do not have the field. */
   declare beforeDownload?: (bytes: number) => Promise<void>
   /** Whether the promise was returned to the application. The stack trace of an error then shows who awaits it. */
@@ -185,13 +185,6 @@ export abstract class OneRead<T> extends OneCall<T> {
   }
 }
 
-/** A call of one small operation that the primary answers. */
-export abstract class PrimaryCall<T> extends OneCall<T> {
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind: number = ReadCode.primary
-}
-
 /** A call that can be aborted. */
 interface Abortable extends Call {
   onSettled: (() => void) | undefined
@@ -202,11 +195,22 @@ interface Abortable extends Call {
 export function watchSignal(call: Abortable, signal: AbortSignal, services: CallServices): void {
   const { router } = services
   const abort = (reason: unknown): void => {
-    const error = new CacheError('ABORTED', 'the call was aborted by its signal', { cause: reason })
+    const error = signalError(reason)
     router.abandon(call, error)
     // An operation that waits for a retry is in no connection's table, so it is failed here.
     for (let slot = 0; slot < call.slots; slot++) router.failed(call, slot, error, 'unsent')
   }
   if (signal.aborted) abort(signal.reason)
   else call.onSettled = services.signals.watch(signal, abort)
+}
+
+/** Submits a call of one operation, unless the signal has already aborted it, and returns its promise. */
+export function submitCall<T>(
+  services: CallServices,
+  call: OneCall<T> & Abortable,
+  signal?: AbortSignal,
+): Promise<T> {
+  if (signal !== undefined) watchSignal(call, signal, services)
+  if (!call.settled) services.router.submit(call, 0)
+  return call.promise
 }

@@ -38,6 +38,6 @@ export function finalError(call: Call, slot: number, lastError: CacheError, stag
   return new CacheError(
     'OUTCOME_UNKNOWN',
     `the write was sent but not confirmed (${error.message}): read the key to find out whether it took effect`,
-    { cause: error, ...(error.node === undefined ? {} : { node: error.node }) },
+    { cause: error, node },
   )
 }

@@ -13,7 +13,7 @@ import type { CallOrder, ReadTicket } from '../order/call-order.ts'
 import { PendingOperation, type Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Link } from './pending.ts'
-import { encodeRead, encodeTaggedRead, expectStatus, LargeRead, readValue } from './read-call.ts'
+import { encodeRead, expectStatus, LargeRead, readValue } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export class ManyReads extends OneCall<unknown[]> implements Reader {
@@ -168,8 +168,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
     const flags = this.#flags | (this.#nearReads?.[slot]?.trackingFlags(link, target.regionId) ?? 0)
-    if (this.#tags === undefined) encodeRead(w, Opcode.get, flags, this.#timeoutMs, target)
-    else encodeTaggedRead(w, Opcode.get, this.#flags, this.#timeoutMs, target, this.#tags, link)
+    encodeRead(w, Opcode.get, flags, this.#timeoutMs, target, this.#tags, link)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
@@ -207,15 +206,14 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   }
 
   #readOnBulkStream(slot: number): void {
-    const { deadlineMs, readKind, link } = this
-    const key = this.#keys[slot] as string
-    const call = new LargeRead(this, slot, this.#services, this.#region, key, Opcode.get, this.#flags, {
-      deadlineMs,
-      readKind,
-      link,
+    const read = new LargeRead(this, slot, this.#services, {
+      region: this.#region,
+      key: this.#keys[slot] as string,
+      opcode: Opcode.get,
+      flags: this.#flags,
       timeoutMs: this.#timeoutMs,
       tags: this.#tags,
     })
-    this.#services.router.submit(call, 0)
+    this.#services.router.submit(read, 0)
   }
 }

@@ -10,7 +10,7 @@ import type { PendingOperation } from '../order/pending-operation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
-import type { OperationIds } from './operation-ids.ts'
+import { OperationId } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import { requireProtocolVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
@@ -19,9 +19,7 @@ export class ManyWritesItem {
   readonly key: string
   readonly mutation: Mutation
   outcome: WriteOutcome | CacheError | undefined
-  /** With the session in `ids`, this forms the operation id that lets a node recognize a retry. */
-  counter = 0
-  ids: OperationIds | undefined
+  id: OperationId | undefined
   pending: PendingOperation | undefined
   attempts = 0
   /** Whether an attempt was sent and not answered, so that the write may have taken effect. */
@@ -68,7 +66,8 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   submit(): void {
     const { router } = this.#services
-    for (let slot = 0; slot < this.#items.length; slot++) if (!this.isSettled(slot)) router.submit(this, slot)
+    for (let slot = 0; slot < this.#items.length; slot++)
+      if (this.#item(slot).outcome === undefined) router.submit(this, slot)
     if (this.#items.length === 0) this.resolve(this.#items)
   }
 
@@ -97,12 +96,8 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
     const item = this.#item(slot)
     requireProtocolVersion(item.mutation.version, link)
-    if (item.ids === undefined) {
-      item.counter = link.ids.next()
-      item.ids = link.ids
-    }
-    const session = item.ids === link.ids ? undefined : item.ids.session
-    item.mutation.encode(w, this.#timeoutMs, target, item.counter, session, -1, link)
+    item.id ??= new OperationId(link.ids)
+    item.mutation.encode(w, this.#timeoutMs, target, item.id, -1, link)
   }
 
   forget(near: NearCaches, slot: number, answeringStream: NearStream | undefined): void {
@@ -145,7 +140,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   #settle(item: ManyWritesItem, outcome: WriteOutcome | CacheError): void {
     if (this.isReadingLateResult) return
-    item.ids?.finish(item.counter)
+    item.id?.finish()
     if (item.outcome !== undefined) return
     item.outcome = outcome
     item.pending?.end(outcome)

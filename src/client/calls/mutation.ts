@@ -29,6 +29,7 @@ import { clusterOf } from '../operations/version-origin.ts'
 import { durabilityCode, type SetOptions, type WriteOptions } from '../options/client-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import type { CallServices } from './call.ts'
+import type { OperationId } from './operation-ids.ts'
 import type { Link } from './pending.ts'
 import { expectStatus } from './read-call.ts'
 import { durabilityFor, replicationOf } from './replication.ts'
@@ -146,21 +147,20 @@ export class Mutation {
 
   /**
    * Encodes one attempt of the write.
-   * @param counter the counter of the operation id, by which a node recognizes a retry
-   * @param session the session of the operation id, or undefined if that is the session of `link`
+   * @param id the id by which a node recognizes a retry, or undefined for a member of an atomic group
    * @param uploadId the upload that holds the value, or −1 if nothing was uploaded
    */
   encode(
     w: ByteWriter,
     timeoutMs: number,
     target: Target,
-    counter: number,
-    session: string | undefined,
+    id: OperationId | undefined,
     uploadId: number,
     link: Link,
   ): void {
     if (this.copy?.isReleased === true)
       throw new CacheError('INTERNAL', 'a write that is over was sent again')
+    const session = id?.sessionFor(link.ids)
     let flags = session === undefined ? this.flags : this.flags | Flag.session
     if (this.replication > 0) {
       const durability = durabilityFor(this.replication, (flags & Flag.durability) >> 2, target)
@@ -168,7 +168,7 @@ export class Mutation {
     }
     writeOperationStart(w, uploadId < 0 ? this.opcode : this.uploadedOpcode, flags, timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
-    writeOperationId(w, counter, session)
+    writeOperationId(w, id?.counter ?? 0, session)
     if (flags & Flag.ttl)
       w.varint(this.keepsExpiry && link.protocolVersion >= TTL_KEPT_VERSION ? TTL_KEPT : this.ttlMs)
     if ((flags & Flag.condition) >> 4 === ConditionCode.version) {

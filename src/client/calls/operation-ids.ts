@@ -2,7 +2,7 @@
  * A retried write must take effect only once. So each write gets an operation id, made of a session and a counter, and
  * nodes remember the outcome for each id (as in RIFL, Lee et al., SOSP 2015).
  *
- * This class allocates the counters of one session, and tracks the watermark below which every write has finished.
+ * `OperationIds` allocates the counters of one session, and tracks the watermark below which every write has finished.
  * Nodes discard the outcomes below the watermark. The bookkeeping takes constant time per write.
  */
 
@@ -10,6 +10,29 @@ import { CacheError } from '../../kernel/errors.ts'
 
 /** The most writes that may lie between the oldest unfinished write and the newest write. */
 const COUNTER_SPAN_MAX = 1 << 22
+
+/** The id of one operation. The first attempt takes it from the link to its node, and every retry sends it again. */
+export class OperationId {
+  readonly session: string
+  readonly counter: number
+  readonly #ids: OperationIds
+
+  constructor(ids: OperationIds) {
+    this.session = ids.session
+    this.counter = ids.next()
+    this.#ids = ids
+  }
+
+  /** Returns the session to send on a link with these ids, or undefined if the node knows it as the link's own. */
+  sessionFor(linkIds: OperationIds): string | undefined {
+    return linkIds === this.#ids ? undefined : this.session
+  }
+
+  /** Marks the operation as one that will never be sent again. */
+  finish(): void {
+    this.#ids.finish(this.counter)
+  }
+}
 
 export class OperationIds {
   /** 64 random bits as 16 hex digits. */

@@ -17,7 +17,7 @@ import { type EntryHead, makeEntry, readEntryHead } from '../operations/entry.ts
 import type { CallOrder } from '../order/call-order.ts'
 import type { Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneRead } from './call.ts'
-import type { Link } from './pending.ts'
+import type { Call, Link } from './pending.ts'
 import { LOADING_VERSION, requireProtocolVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -114,8 +114,7 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const flags = this.#flags | (this.#nearRead?.trackingFlags(link, target.regionId) ?? 0)
-    if (this.#tags === undefined) encodeRead(w, this.#opcode, flags, this.#timeoutMs, target)
-    else encodeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
+    encodeRead(w, this.#opcode, flags, this.#timeoutMs, target, this.#tags, link)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
@@ -147,30 +146,28 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
   }
 
   #readOnBulkStream(slot: number): void {
-    const { deadlineMs, readKind, link } = this
-    const call = new LargeRead(
-      this,
-      slot,
-      this.#services,
-      this.#region,
-      this.#key,
-      this.#opcode,
-      this.#flags,
-      {
-        deadlineMs,
-        readKind,
-        link,
-        timeoutMs: this.#timeoutMs,
-        tags: this.#tags,
-      },
-    )
-    this.#services.router.submit(call, 0)
+    const read = new LargeRead(this, slot, this.#services, {
+      region: this.#region,
+      key: this.#key,
+      opcode: this.#opcode,
+      flags: this.#flags,
+      timeoutMs: this.#timeoutMs,
+      tags: this.#tags,
+    })
+    this.#services.router.submit(read, 0)
   }
 }
 
-export interface LargeReadOptions extends Deadline {
-  readonly readKind: number
-  readonly link: Link | undefined
+/** A call for which a large value is read. That read has the same deadline, and goes to the same replicas. */
+type LargeValueReceiver = ValueReceiver & Pick<Call, 'deadlineMs' | 'readKind' | 'link'>
+
+interface LargeReadRequest {
+  readonly region: RegionHandle
+  readonly key: string
+  readonly opcode: ReadOpcode
+  /** The flags of the read. The receiver's ReadCode is added to them. */
+  readonly flags: number
+  readonly timeoutMs: number
   readonly tags?: Uint8Array | undefined
 }
 
@@ -187,38 +184,19 @@ export class LargeRead implements BulkCall {
   readonly #receiver: ValueReceiver
   readonly #receiverSlot: number
   readonly #services: CallServices
-  readonly #region: RegionHandle
-  readonly #key: string
-  readonly #opcode: ReadOpcode
-  readonly #flags: number
-  readonly #timeoutMs: number
-  readonly #tags: Uint8Array | undefined
+  readonly #request: LargeReadRequest
   #attempts = 0
   #head: EntryHead | undefined
   #codec = 0
 
-  constructor(
-    receiver: ValueReceiver,
-    receiverSlot: number,
-    services: CallServices,
-    region: RegionHandle,
-    key: string,
-    opcode: ReadOpcode,
-    flags: number,
-    options: LargeReadOptions,
-  ) {
+  constructor(receiver: LargeValueReceiver, slot: number, services: CallServices, request: LargeReadRequest) {
     this.#receiver = receiver
-    this.#receiverSlot = receiverSlot
+    this.#receiverSlot = slot
     this.#services = services
-    this.#region = region
-    this.#key = key
-    this.#opcode = opcode
-    this.#flags = flags
-    this.#timeoutMs = options.timeoutMs
-    this.#tags = options.tags
-    this.deadlineMs = options.deadlineMs
-    this.readKind = options.readKind
-    this.link = options.link
+    this.#request = request
+    this.deadlineMs = receiver.deadlineMs
+    this.readKind = receiver.readKind
+    this.link = receiver.link
   }
 
   get origin(): unknown {
@@ -226,38 +204,37 @@ export class LargeRead implements BulkCall {
   }
 
   keyOf(): string {
-    return this.#key
+    return this.#request.key
   }
 
   locate(_slot: number, target: Target): void {
-    target.setKey(this.#region, this.#key)
+    target.setKey(this.#request.region, this.#request.key)
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    if (this.#tags === undefined) encodeRead(w, this.#opcode, this.#flags, this.#timeoutMs, target)
-    else encodeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
+    const { opcode, flags, timeoutMs, tags } = this.#request
+    encodeRead(w, opcode, flags | (this.readKind << 2), timeoutMs, target, tags, link)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
+    const { region, key, opcode } = this.#request
     if (status === Status.absent) {
       this.#receiver.receive(this.#receiverSlot, undefined)
     } else if (status === Status.chunked) {
       this.#head =
-        this.#opcode === Opcode.getEntry
-          ? readEntryHead(r, this.#services.router.topology.clusterId)
-          : undefined
+        opcode === Opcode.getEntry ? readEntryHead(r, this.#services.router.topology.clusterId) : undefined
       this.#codec = r.uint8()
       this.downloadBytes = r.varint()
     } else {
       // Since the first request, the large value was replaced by one that fits into the result.
       expectStatus(status, Status.ok)
-      readValue(this.#receiver, this.#receiverSlot, r, this.#opcode, this.#services, this.#region, this.#key)
+      readValue(this.#receiver, this.#receiverSlot, r, opcode, this.#services, region, key)
     }
   }
 
   lateResult(_slot: number, status: number, r: ByteReader): void {
     if (status === Status.absent) return
-    if (this.#opcode === Opcode.getEntry) readEntryHead(r, '')
+    if (this.#request.opcode === Opcode.getEntry) readEntryHead(r, '')
     r.uint8()
     const length = r.varint()
     if (status !== Status.chunked) r.skip(length)
@@ -268,8 +245,8 @@ export class LargeRead implements BulkCall {
       this.#receiver,
       this.#receiverSlot,
       this.#services,
-      this.#region,
-      this.#key,
+      this.#request.region,
+      this.#request.key,
       this.#head,
       this.#codec,
       bytes,
@@ -314,31 +291,24 @@ function readRemainingTtlMs(r: ByteReader): number {
   return remainingMs < 0 ? Number.POSITIVE_INFINITY : remainingMs
 }
 
-/** Writes a GET, GET_ENTRY, HAS or TTL of the target's key. */
+/**
+ * Writes a GET, GET_ENTRY, HAS or TTL of the target's key.
+ * @param tags the encoded tags that the read names. An entry written before an invalidation of one of them is taken as
+ * absent.
+ */
 export function encodeRead(
   w: ByteWriter,
   opcode: ReadOpcode,
   flags: number,
   timeoutMs: number,
   target: Target,
-): void {
-  writeOperationStart(w, opcode, flags, timeoutMs)
-  writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
-}
-
-/** Writes a read that names tags. An entry written before an invalidation of one of the tags is taken as absent. */
-export function encodeTaggedRead(
-  w: ByteWriter,
-  opcode: ReadOpcode,
-  flags: number,
-  timeoutMs: number,
-  target: Target,
-  tags: Uint8Array,
+  tags: Uint8Array | undefined,
   link: Link,
 ): void {
-  requireProtocolVersion(LOADING_VERSION, link)
-  encodeRead(w, opcode, flags | Flag.tags, timeoutMs, target)
-  w.raw(tags)
+  if (tags !== undefined) requireProtocolVersion(LOADING_VERSION, link)
+  writeOperationStart(w, opcode, tags === undefined ? flags : flags | Flag.tags, timeoutMs)
+  writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
+  if (tags !== undefined) w.raw(tags)
 }
 
 /** Reads the payload of an `ok` and passes the value on, unless the slot has settled. */

@@ -8,13 +8,15 @@
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { CallObserver } from '../../observability/call-observer.ts'
+import { ReadCode } from '../../wire/operations.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { NearCache } from '../near-caches/near-cache.ts'
 import type { RegionMeter } from '../observing/region-meter.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { COUNTS_PROGRESS, type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
-import { type OneCall, PrimaryCall, watchSignal } from './call.ts'
+import { OneCall, watchSignal } from './call.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
+import { type CallDescription, DescribedCall } from './described-call.ts'
 import type { WriteDefaults } from './mutation.ts'
 import type { Call } from './pending.ts'
 import type { PortionLimits } from './portions.ts'
@@ -96,9 +98,14 @@ export class RegionCalls {
     }
     core.meter.traceRequest(step)
     if (step.submit !== undefined) step.submit()
-    else if (!step.isSettled(0)) core.router.submit(step, 0)
+    else if (!step.settled) core.router.submit(step, 0)
     step.isAwaited = true
     return step.settled ? core.turns.answer(step.promise, core.clock.exactMs()) : step.promise
+  }
+
+  /** Sends a described operation as one step of a call. The step has the whole timeout of the call. */
+  request<T>(description: CallDescription<T>, options?: CallOptions): Promise<T> {
+    return this.send(new DescribedCall(this.core.deadline(options), description), options)
   }
 
   /** Resolves once the client has a topology. Rejects like any step that could not be sent in time. */
@@ -164,8 +171,11 @@ export class RegionCalls {
 }
 
 /** A step that sends nothing and only waits for a topology. The router retries and refuses it like any other step. */
-class TopologyWait extends PrimaryCall<void> implements Call {
+class TopologyWait extends OneCall<void> implements Call {
   readonly isWrite = false
+  readonly readKind = ReadCode.primary
+  readonly lane = 'operations'
+  readonly slots = 1
   readonly operation: string
   readonly #region: RegionHandle
 

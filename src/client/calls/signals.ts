@@ -53,12 +53,15 @@ export function checkSignal(signal: unknown): void {
   throw invalidArgument('signal must be an AbortSignal')
 }
 
+/** Returns the error of a call whose signal has fired with this reason. */
+export function signalError(reason: unknown): CacheError {
+  return new CacheError('ABORTED', 'the call was aborted by its signal', { cause: reason })
+}
+
 /** Settles like the promise, or rejects when the signal fires. The work is not cancelled, since others may await it. */
 export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal, signals: Signals): Promise<T> {
   return new Promise((resolve, reject) => {
-    const abort = (cause: unknown): void =>
-      reject(new CacheError('ABORTED', 'the call was aborted by its signal', { cause }))
-    const stop = signals.watch(signal, abort)
+    const stop = signals.watch(signal, (reason) => reject(signalError(reason)))
     promise.then(resolve, reject).finally(stop)
   })
 }

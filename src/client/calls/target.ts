@@ -85,6 +85,14 @@ export class RegionHandle {
     this.record(topology)
     return this.#group as GroupRecord
   }
+
+  /** Returns the partitions of the region's placement group, in ascending order. */
+  partitions(topology: Topology): number[] {
+    const { firstPartition, partitionCount } = this.group(topology)
+    const partitions: number[] = []
+    for (let i = 0; i < partitionCount; i++) partitions.push(firstPartition + i)
+    return partitions
+  }
 }
 
 export class Target {

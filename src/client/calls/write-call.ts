@@ -11,14 +11,14 @@ import type { PooledCopy } from '../connection/copy-pool.ts'
 import type { NearCaches } from '../near-caches/near-caches.ts'
 import type { NearStream } from '../near-caches/near-stream.ts'
 import type { Entry } from '../operations/entry.ts'
-import type { WriteOptions } from '../options/client-options.ts'
+import type { CallOptions, WriteOptions } from '../options/client-options.ts'
 import type { Method } from '../options/methods.ts'
 import type { CallOrder } from '../order/call-order.ts'
 import type { PendingOperation } from '../order/pending-operation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
-import type { OperationIds } from './operation-ids.ts'
+import { OperationId } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import { requireProtocolVersion } from './protocol-version.ts'
 import { LargeRead, type ValueReceiver } from './read-call.ts'
@@ -46,6 +46,18 @@ export function write<O extends WriteOptions>(
   })
 }
 
+/** Sends a write of one key as a step of a call. */
+export function sendWrite(
+  calls: RegionCalls,
+  method: string,
+  key: string,
+  mutation: Mutation,
+  options: CallOptions | undefined,
+): Promise<WriteOutcome> {
+  const { core, region } = calls
+  return calls.send(new WriteCall(core, region, key, mutation, core.deadline(options), method), options)
+}
+
 /** A write of one key. The operation determines the type of the outcome. */
 export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueReceiver {
   /** Becomes false when the condition has failed and the call only reads the current entry, which changes nothing. */
@@ -61,8 +73,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   readonly #mutation: Mutation
   readonly #timeoutMs: number
   readonly #returnsCurrent: boolean
-  #counter = 0
-  #ids: OperationIds | undefined
+  #id: OperationId | undefined
 
   /** @param returnsCurrent whether to read a large current entry when the condition fails */
   constructor(
@@ -131,13 +142,9 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     requireProtocolVersion(this.#mutation.version, link)
-    if (this.#ids === undefined) {
-      this.#counter = link.ids.next()
-      this.#ids = link.ids
-    }
-    const session = this.#ids === link.ids ? undefined : this.#ids.session
+    this.#id ??= new OperationId(link.ids)
     const uploadId = this.lane === 'bulk' ? this.uploadId : -1
-    this.#mutation.encode(w, this.#timeoutMs, target, this.#counter, session, uploadId, link)
+    this.#mutation.encode(w, this.#timeoutMs, target, this.#id, uploadId, link)
   }
 
   forget(near: NearCaches, _slot: number, answeringStream: NearStream | undefined): void {
@@ -169,17 +176,16 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     super.reject(slot, error)
   }
 
-  downloaded(): void {}
-
   #readCurrent(): void {
     this.isWrite = false
-    const flags = ReadCode.primary << 2
-    const read = new LargeRead(this, 0, this.#services, this.#region, this.#key, Opcode.getEntry, flags, {
-      deadlineMs: this.deadlineMs,
+    const request = {
+      region: this.#region,
+      key: this.#key,
+      opcode: Opcode.getEntry,
+      flags: 0,
       timeoutMs: this.#timeoutMs,
-      readKind: ReadCode.primary,
-      link: undefined,
-    })
+    }
+    const read = new LargeRead(this, 0, this.#services, request)
     this.download(ASSUMED_CURRENT_BYTES, () => this.#services.router.submit(read, 0))
   }
 
@@ -188,7 +194,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   #finishOperationId(): void {
-    if (!this.isReadingLateResult) this.#ids?.finish(this.#counter)
+    if (!this.isReadingLateResult) this.#id?.finish()
   }
 }
 

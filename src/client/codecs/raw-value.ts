@@ -44,3 +44,8 @@ export class RawValueCodec extends ValueCodec {
     return new RawValue(codec, owned ? part : new Uint8Array(part))
   }
 }
+
+/** Creates the raw codec that the parts of a client share through `core.features`. */
+export function rawCodec(): RawValueCodec {
+  return new RawValueCodec()
+}

@@ -2,6 +2,12 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { applicationHitRatio } from '../../kernel/hit-ratio.ts'
+import { Opcode } from '../../wire/operations.ts'
+import type { CallDescription } from '../calls/described-call.ts'
+import type { Link } from '../calls/pending.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { RegionHandle } from '../calls/target.ts'
+import type { CallOptions } from '../options/client-options.ts'
 
 const COUNTERS = [
   'hits',
@@ -37,8 +43,42 @@ export type Stats = { readonly [name in Counter]: number } & {
   readonly missing: readonly string[]
 }
 
+/** Sums the statistics of the nodes that answer. Rejects if none does. */
+export async function regionStats(calls: RegionCalls, options: CallOptions | undefined): Promise<Stats> {
+  const { core, region } = calls
+  const links = core.router.nodes
+  core.near?.reportHits()
+  const answers = await Promise.allSettled(
+    links.map(async (link) =>
+      parseNodeStats(link.name, await calls.request(describeStats(region, link), options)),
+    ),
+  )
+  const nodes: NodeStats[] = []
+  const missing: string[] = []
+  answers.forEach((answer, index) => {
+    if (answer.status === 'fulfilled') nodes.push(answer.value)
+    else missing.push(links[index]?.name ?? '')
+  })
+  const failure = answers.find((answer) => answer.status === 'rejected')
+  if (nodes.length === 0 && failure !== undefined) throw failure.reason
+  return sumStats(nodes, missing, core.status.mismatchesOf(region.name))
+}
+
+/** STATS reads one node's statistics for a region, as JSON text. */
+function describeStats(region: RegionHandle, link: Link): CallDescription<string> {
+  return {
+    operation: 'stats',
+    opcode: Opcode.stats,
+    link,
+    region,
+    at: 0,
+    address: 'region',
+    read: (r) => r.text(1024 * 1024),
+  }
+}
+
 /** @throws CacheError PROTOCOL_ERROR when the text is not a JSON object. */
-export function parseNodeStats(node: string, text: string): NodeStats {
+function parseNodeStats(node: string, text: string): NodeStats {
   let parsed: unknown
   try {
     parsed = JSON.parse(text)
@@ -53,7 +93,7 @@ export function parseNodeStats(node: string, text: string): NodeStats {
   return { node, ...(Object.fromEntries(counters) as Record<Counter, number>) }
 }
 
-export function sumStats(nodes: readonly NodeStats[], missing: readonly string[], mismatches: number): Stats {
+function sumStats(nodes: readonly NodeStats[], missing: readonly string[], mismatches: number): Stats {
   const sum = Object.fromEntries(
     COUNTERS.map((name) => [name, nodes.reduce((total, node) => total + node[name], 0)]),
   ) as Record<Counter, number>

@@ -8,23 +8,23 @@
  */
 
 import type { RegionHandle } from '../calls/target.ts'
+import type { ClientCore } from '../client-core.ts'
 import type { FeatureHooks } from '../features.ts'
-import type { LoadCore } from './load-services.ts'
 
 export const BACKGROUND_STORES_MAX = 1024
 export const BACKGROUND_BYTES_MAX: number = 16 * 1024 * 1024
 
-export function backgroundStores(core: LoadCore): BackgroundStores {
+export function backgroundStores(core: ClientCore): BackgroundStores {
   return new BackgroundStores(core)
 }
 
 export class BackgroundStores implements FeatureHooks {
-  readonly #core: LoadCore
+  readonly #core: ClientCore
   readonly #countMax: number
   readonly #completions = new Set<Promise<void>>()
   #bytes = 0
 
-  constructor(core: LoadCore) {
+  constructor(core: ClientCore) {
     this.#core = core
     // Half of `maxPending` is left for the calls that the application awaits.
     this.#countMax = Math.min(BACKGROUND_STORES_MAX, Math.floor(core.pending.max / 2))

@@ -7,7 +7,7 @@
  */
 
 import { type Keyed, KeyTable, slotOf } from '../../kernel/key-table.ts'
-import type { KeyMap } from './load-services.ts'
+import type { KeyMap } from './load-tables.ts'
 
 export interface BusyKey<T> extends Keyed {
   referenceCount: number

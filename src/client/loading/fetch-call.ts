@@ -246,18 +246,8 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
   #readLarge(flags: number): void {
     if (this.settled) return
     const { key, timeoutMs } = this.#request
-    const options = { deadlineMs: this.deadlineMs, timeoutMs, readKind: this.readKind, link: undefined }
-    const read = new LargeRead(
-      this,
-      0,
-      this.#services,
-      this.#region,
-      key,
-      Opcode.getEntry,
-      flags | (this.readKind << 2),
-      options,
-    )
-    this.#services.router.submit(read, 0)
+    const request = { region: this.#region, key, opcode: Opcode.getEntry, flags, timeoutMs }
+    this.#services.router.submit(new LargeRead(this, 0, this.#services, request), 0)
   }
 }
 

@@ -13,11 +13,14 @@
  *   In a write-behind region it fails instead.
  */
 
+import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { sleep, within } from '../../kernel/timing/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
+import { submitCall } from '../calls/call.ts'
+import type { ClientCore } from '../client-core.ts'
 import { MISS, type NearCache } from '../near-caches/near-cache.ts'
 import { NearRead } from '../near-caches/near-read.ts'
 import { type Entry, makeEntry } from '../operations/entry.ts'
@@ -26,11 +29,11 @@ import type { WriteWatch } from '../order/call-order.ts'
 import { isRateLimitState } from '../rate-limits/rate-limit-state.ts'
 import { type BusyKey, BusyKeys } from './busy-keys.ts'
 import { FetchCall, type FetchResult } from './fetch-call.ts'
-import { LeaseCall } from './lease-call.ts'
+import { leaseCall } from './lease-call.ts'
 import { copierOf, failureOutcome, type LoadOutcome, outcomeForWaiter } from './load-end.ts'
 import { FailedLoad, isFailedLoadClass, isRefreshDue, type LoadSettings } from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
-import { KeyMap, type LoadServices } from './load-services.ts'
+import { KeyMap, loadDurations } from './load-tables.ts'
 
 /** These errors are not caused by an outage. They are thrown, because loading without the cluster would hide them. */
 const CALLER_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -75,7 +78,8 @@ interface Miss {
 }
 
 export class GetOrSet {
-  readonly #services: LoadServices
+  readonly #core: ClientCore
+  readonly #clock: Clock
   /** Holds each key's latest leased load for as long as a call may wait for that load. */
   readonly #busyKeys = new BusyKeys<LeasedLoad>()
   /** The loads that run without a lease, because the cluster is unreachable. */
@@ -91,23 +95,24 @@ export class GetOrSet {
   #writeBehind: { readonly regions: unknown; readonly names: ReadonlySet<string> } | undefined
   readonly #lastRequestNumber = (): number => this.#requestCount
 
-  constructor(services: LoadServices) {
-    this.#services = services
+  constructor(core: ClientCore) {
+    this.#core = core
+    this.#clock = core.ports.clock
   }
 
   /** Hits are the hot path: they cost one call and one promise. */
   run(call: LoadCall): Promise<unknown> {
     const { settings } = call
-    const startMs = this.#services.core.clock.nowMs()
+    const startMs = this.#core.clock.nowMs()
     if (settings.acceptsStale && (this.#backoffUntilMs.get(call.region, call.key) ?? 0) > startMs)
       return this.#runDuringBackoff(call, startMs)
     const { fresh, refreshAhead, earlyExpiration } = settings.options
     const hasRefreshOption = refreshAhead !== undefined || earlyExpiration !== undefined
-    const { near } = this.#services.core
+    const { near } = this.#core
     if (near !== undefined && fresh !== true) {
       const cache = near.of(call.region)
       const value = this.#readNearCache(cache, call, hasRefreshOption)
-      if (value !== MISS) return this.#services.core.turns.answer(value, cache.lastHitMs)
+      if (value !== MISS) return this.#core.turns.answer(value, cache.lastHitMs)
     }
     const pendingFetch = this.#fetch(call, modeOf(call), this.#clusterWaitMs(call))
     const firstRequestNumber = this.#requestCount
@@ -130,7 +135,7 @@ export class GetOrSet {
     const value = near.valueOf(entry)
     if (isRateLimitState(value)) return MISS
     if (hasRefreshOption && entry.head !== undefined)
-      this.#refreshIfDue(call, makeEntry(entry.head, value, this.#services.core.wallMs()))
+      this.#refreshIfDue(call, makeEntry(entry.head, value, this.#core.wallMs()))
     return value
   }
 
@@ -139,41 +144,33 @@ export class GetOrSet {
    * loading.
    */
   async #runDuringBackoff(call: LoadCall, startMs: number): Promise<unknown> {
-    const { region, key, settings } = call
-    const { core } = this.#services
+    const { key, settings } = call
     const pendingFetch = this.#fetchOrError(call, FetchMode.load, settings.cacheTimeoutMs)
     const miss = { call, startMs, firstRequestNumber: this.#requestCount, busy: this.#busyKeys.enter(key) }
     const answer = await pendingFetch
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
       return this.#finishMiss(miss, answer)
     this.#busyKeys.leave(miss.busy)
-    const release = new LeaseCall(
-      region,
-      key,
-      answer.token,
-      'end',
-      core.clock.nowMs() + settings.cacheTimeoutMs,
-    )
-    core.router.submit(release, 0)
+    const release = leaseCall(call, answer.token, 'end', this.#core.clock.nowMs() + settings.cacheTimeoutMs)
     // If the release fails, the lease expires by itself.
-    release.promise.catch(() => {})
+    submitCall(this.#core, release).catch(() => {})
     return this.#serveStale(call, answer.entry)
   }
 
   async #finishMiss(miss: Miss, firstAnswer: FetchResult | CacheError): Promise<unknown> {
     const { call, busy } = miss
-    const { processHold, core } = this.#services
-    processHold.hold()
-    const endWait = core.ownWaits.wait('load', call.region, call.key)
+    // Keep the process alive during the call, even while it has no request in flight.
+    this.#core.pending.hold()
+    const endWait = this.#core.ownWaits.wait('load', call.region, call.key)
     const isGranted = !(firstAnswer instanceof CacheError) && firstAnswer.kind === 'granted'
-    const writeWatch = isGranted ? undefined : core.router.order.watch(call.region, call.key)
+    const writeWatch = isGranted ? undefined : this.#core.router.order.watch(call.region, call.key)
     try {
       return await this.#fetchOrLoad(miss, firstAnswer, writeWatch)
     } finally {
       writeWatch?.end()
       this.#busyKeys.leave(busy)
       endWait?.()
-      processHold.release()
+      this.#core.pending.release()
     }
   }
 
@@ -184,7 +181,6 @@ export class GetOrSet {
   ): Promise<unknown> {
     const { call, startMs } = miss
     const { key, settings } = call
-    const { clock, scheduler, random } = this.#services
     const callDeadlineMs = startMs + settings.timeoutMs + settings.hardTimeoutMs
     const waitDeadlineMs = startMs + settings.timeoutMs + settings.leaseMs
     let mode = modeOf(call)
@@ -235,14 +231,14 @@ export class GetOrSet {
           // The answer has no token, so nothing is stored.
           return this.#loadWithLease(miss, answer, request, callDeadlineMs, false)
         }
-        const nowMs = clock.monotonicMs()
+        const nowMs = this.#clock.monotonicMs()
         // The node may hold the next request for half of its timeout, which would exceed the call's limit.
         if (waitDeadlineMs - nowMs < this.#clusterWaitMs(call) / 2)
           return this.#resultForCaller(call, timeoutOutcome(key), undefined)
         if (answer.hasWaited !== true && nowMs - sentMs < RETRY_PAUSE_MS && nowMs - startMs > RETRY_PAUSE_MS)
-          await sleep(scheduler, RETRY_PAUSE_MS * (1 + uniform(random)))
+          await sleep(this.#core.scheduler, RETRY_PAUSE_MS * (1 + uniform(this.#core.random)))
       }
-      sentMs = clock.monotonicMs()
+      sentMs = this.#clock.monotonicMs()
       isSuperseded ||=
         writeWatch?.wasWritten() === true || (!(answer instanceof CacheError) && answer.isSuperseded === true)
       const pendingFetch = this.#fetchOrError(
@@ -283,7 +279,7 @@ export class GetOrSet {
 
   /** @throws CacheError INVALID_ARGUMENT on a deadlock, in which the key's running loader itself waits for this call */
   #refuseDeadlock({ region, key }: LoadCall): void {
-    if (!this.#services.core.ownWaits.wouldDeadlock('load', region, key)) return
+    if (!this.#core.ownWaits.wouldDeadlock('load', region, key)) return
     throw new CacheError(
       'INVALID_ARGUMENT',
       `getOrSet of ${quoteKey(key)} would wait for itself: its loader asks for this key, directly or through other loaders. Give each layer keys of its own`,
@@ -293,7 +289,7 @@ export class GetOrSet {
 
   /** Loads for this caller only, and stores nothing. */
   async #loadUnshared(call: LoadCall, callDeadlineMs: number): Promise<LoadOutcome> {
-    const { end } = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 })
+    const { end } = new LoadRun(this.#core, { ...call, previous: undefined, token: 0 })
     return (await this.#awaitOutcome(end, callDeadlineMs)) ?? timeoutOutcome(call.key)
   }
 
@@ -312,7 +308,6 @@ export class GetOrSet {
     timeoutMs: number,
     ticket = 0,
   ): Promise<FetchResult> {
-    const { core } = this.#services
     const { leaseMs, acceptsStale } = settings
     const request = {
       key,
@@ -321,15 +316,15 @@ export class GetOrSet {
       loadMs: leaseMs,
       ticket,
       tags: missed?.tags,
-      deadlineMs: core.clock.nowMs() + timeoutMs,
+      deadlineMs: this.#core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
     // A refresh only asks for the lease, so it leaves the value in the near cache as it is.
-    const fillsNearCache = core.near !== undefined && mode !== FetchMode.refresh
-    const near = fillsNearCache ? new NearRead(core.near.of(region), region, key) : undefined
-    const call = new FetchCall(core, region, request, near)
-    core.meter.traceRequest(call)
-    core.router.submit(call, 0)
+    const fillsNearCache = this.#core.near !== undefined && mode !== FetchMode.refresh
+    const near = fillsNearCache ? new NearRead(this.#core.near.of(region), region, key) : undefined
+    const call = new FetchCall(this.#core, region, request, near)
+    this.#core.meter.traceRequest(call)
+    this.#core.router.submit(call, 0)
     this.#requestCount++
     return call.promise
   }
@@ -345,7 +340,7 @@ export class GetOrSet {
     // The stale value is copied, because the loader gets the entry too, and may change it.
     const stale =
       settings.acceptsStale && entry !== undefined
-        ? { value: (copierOf(this.#services.core.values, call.region, entry.value) ?? (() => entry.value))() }
+        ? { value: (copierOf(this.#core.values, call.region, entry.value) ?? (() => entry.value))() }
         : undefined
     const run = this.#startLeasedLoad(call, request, {
       token,
@@ -355,7 +350,7 @@ export class GetOrSet {
       isSuperseded,
     })
     const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softTimeoutMs
-    const softDeadlineMs = this.#services.clock.monotonicMs() + softMs
+    const softDeadlineMs = this.#clock.monotonicMs() + softMs
     const end = await this.#awaitOutcome(run.answer, Math.min(callDeadlineMs, softDeadlineMs))
     if (end !== undefined) return this.#resultForCaller(call, end, stale)
     // The time is up, but the load goes on in the background. If only storing is left, the caller still gets the value.
@@ -370,10 +365,9 @@ export class GetOrSet {
   /** Resolves to the load's outcome, or to undefined if the deadline passes first. */
   #awaitOutcome(end: Promise<LoadOutcome>, callDeadlineMs: number): Promise<LoadOutcome | undefined> {
     if (callDeadlineMs === Number.POSITIVE_INFINITY) return end
-    const { clock, core } = this.#services
     return within(
-      core.applicationWaits,
-      Math.max(0, callDeadlineMs - clock.monotonicMs()),
+      this.#core.applicationWaits,
+      Math.max(0, callDeadlineMs - this.#clock.monotonicMs()),
       end,
       (): LoadOutcome | undefined => undefined,
     )
@@ -381,7 +375,7 @@ export class GetOrSet {
 
   #startLeasedLoad(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
-    const run = new LoadRun(this.#services, { ...call, ...lease, lastRequestNumber: this.#lastRequestNumber })
+    const run = new LoadRun(this.#core, { ...call, ...lease, lastRequestNumber: this.#lastRequestNumber })
     const load = { ...this.#toJoinableLoad(call, run), request, hasAnswered: false }
     const busy = this.#busyKeys.enter(key)
     busy.loads ??= new KeyMap()
@@ -395,7 +389,7 @@ export class GetOrSet {
 
   #toJoinableLoad({ settings }: LoadCall, { end }: LoadRun): JoinableLoad {
     // The margin gives a load that reaches its `hardTimeout` the time to release its lease.
-    const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheTimeoutMs / 2
+    const untilMs = this.#clock.monotonicMs() + settings.leaseMs + settings.cacheTimeoutMs / 2
     return { end, untilMs }
   }
 
@@ -421,16 +415,23 @@ export class GetOrSet {
 
   /** Returns the stale value, and counts it in the metrics. */
   #serveStale({ region }: LoadCall, { value }: { readonly value: unknown }): unknown {
-    this.#services.core.meter.of(region.name).staleAnswers++
+    this.#core.meter.of(region.name).staleAnswers++
     return value
   }
 
   /** If a load failed without its caller seeing the error, reports it and starts the backoff. */
   #reportBackgroundFailure({ region, key, settings }: LoadCall, end: LoadOutcome): void {
     if (!shouldReportFailure(end, settings)) return
-    const { clock, reportLoaderError } = this.#services
-    if (settings.acceptsStale) this.#backoffUntilMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
-    reportLoaderError(key, end.error)
+    if (settings.acceptsStale)
+      this.#backoffUntilMs.set(region, key, this.#clock.monotonicMs() + settings.backoffMs)
+    this.#reportLoaderError(key, end.error)
+  }
+
+  /** Reports an error that no caller receives, as a `loaderError` event. */
+  #reportLoaderError(key: string, error: unknown): void {
+    const { status } = this.#core
+    // Closing the client aborts its loaders, which is not their fault.
+    if (status.state !== 'closed') status.reportLoaderError({ key, error })
   }
 
   /**
@@ -443,17 +444,16 @@ export class GetOrSet {
     cause: CacheError,
   ): Promise<unknown> {
     const { region, key, settings } = call
-    const { clock } = this.#services
-    const softDeadlineMs = clock.monotonicMs() + settings.softTimeoutMs
+    const softDeadlineMs = this.#clock.monotonicMs() + settings.softTimeoutMs
     const stale = this.#staleFromNearCache(call)
     // In a write-behind region the call must not load: the database row may be older than a write in the cluster
     // (R135).
     if (this.#isWriteBehind(call)) return this.#resultForCaller(call, failureOutcome(cause), stale)
-    if (stale !== undefined && (this.#backoffUntilMs.get(region, key) ?? 0) > clock.monotonicMs())
+    if (stale !== undefined && (this.#backoffUntilMs.get(region, key) ?? 0) > this.#clock.monotonicMs())
       return this.#serveStale(call, stale)
     for (;;) {
       const running = this.#offlineLoads.get(region, key)
-      const isJoined = running !== undefined && clock.monotonicMs() < running.untilMs
+      const isJoined = running !== undefined && this.#clock.monotonicMs() < running.untilMs
       if (isJoined) this.#refuseDeadlock(call)
       const { end, untilMs } = isJoined ? running : this.#startOffline(call, cause)
       if (stale !== undefined && !(await this.#awaitOutcome(end, Math.min(callDeadlineMs, softDeadlineMs)))) {
@@ -468,7 +468,7 @@ export class GetOrSet {
         isJoined ? Math.min(waitDeadlineMs, untilMs) : callDeadlineMs,
       )
       if (isJoined && (outcome === undefined || outcome.isAborted)) {
-        if (clock.monotonicMs() < waitDeadlineMs) continue
+        if (this.#clock.monotonicMs() < waitDeadlineMs) continue
         outcome = undefined
       }
       if (isJoined && outcome !== undefined)
@@ -478,7 +478,7 @@ export class GetOrSet {
   }
 
   #isWriteBehind({ region, isBehind = false }: LoadCall): boolean {
-    const { router, brokenRules } = this.#services.core
+    const { router, brokenRules } = this.#core
     if (!isRuleEnabled(brokenRules, 'behind-needs-cluster')) return false
     if (!router.hasTopology) return isBehind
     const { regions } = router.topology
@@ -501,13 +501,13 @@ export class GetOrSet {
     const { region, key } = call
     const own = this.#toJoinableLoad(
       call,
-      new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }),
+      new LoadRun(this.#core, { ...call, previous: undefined, token: 0 }),
     )
     this.#offlineLoads.set(region, key, own)
     void own.end.then(({ value }) => {
       this.#offlineLoads.delete(region, key, own)
       if (value !== undefined)
-        this.#services.reportNotStored({ region: region.name, key, reason: 'unavailable', error })
+        this.#core.status.notStored({ region: region.name, key, reason: 'unavailable', error })
     })
     return own
   }
@@ -515,17 +515,17 @@ export class GetOrSet {
   #staleFromNearCache({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
     const { grace } = settings.options
     if (!settings.acceptsStale || grace === undefined) return undefined
-    return this.#services.core.near?.of(region).readStale(region, key, parseGraceMs(grace))
+    return this.#core.near?.of(region).readStale(region, key, parseGraceMs(grace))
   }
 
   /** Reloads a fresh entry in the background, if `refreshAhead` or `earlyExpiration` says that it is due. */
   #refreshIfDue(call: LoadCall, entry: Entry<unknown>): void {
-    const { random, durations, reportLoaderError } = this.#services
     const { region, key, settings } = call
     const { refreshAhead, earlyExpiration } = settings.options
     if (refreshAhead === undefined && earlyExpiration === undefined) return
-    if (!isRefreshDue(entry, settings.options, durations.of(region, key), uniform(random))) return
-    const nowMs = this.#services.clock.monotonicMs()
+    const loadMs = this.#core.features.get(loadDurations).of(region, key)
+    if (!isRefreshDue(entry, settings.options, loadMs, uniform(this.#core.random))) return
+    const nowMs = this.#clock.monotonicMs()
     const running = this.#busyKeys.loadsOf(key)?.get(region, key)
     if (running?.hasAnswered === false && nowMs < running.untilMs) return
     // Refresh requests are throttled, because otherwise every hit in the near cache would send one.
@@ -538,8 +538,8 @@ export class GetOrSet {
         if (kind !== 'granted') return
         const end = await this.#startLeasedLoad(call, request, { token, previous, hasOtherCallers: true }).end
         if (!shouldReportFailure(end, settings)) return
-        this.#nextRefreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
-        reportLoaderError(key, end.error)
+        this.#nextRefreshMs.set(region, key, this.#clock.monotonicMs() + settings.backoffMs)
+        this.#reportLoaderError(key, end.error)
       })
       // A failure is harmless, because the entry is still fresh and a later call tries again.
       .catch(() => {})

@@ -6,19 +6,23 @@
  * submitted, so that the value is encoded before the application can modify it.
  */
 
+import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { isOutage } from '../../kernel/timing/retrying.ts'
+import { submitCall } from '../calls/call.ts'
 import { encodeTags, listOfTags } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
+import type { ClientCore } from '../client-core.ts'
 import type { NotStored } from '../connection/connection-status.ts'
 import type { Entry } from '../operations/entry.ts'
 import { notFoundMutation, type SetMutation, setMutation } from '../operations/set.ts'
 import { parseTtlMs, type SetOptions } from '../options/client-options.ts'
+import { backgroundStores } from './background-stores.ts'
 import type { Breaker } from './breaker.ts'
-import { LeaseCall, type LeaseStep } from './lease-call.ts'
+import { type LeaseStep, leaseCall } from './lease-call.ts'
 import {
   copierOf,
   copierOfStored,
@@ -34,7 +38,7 @@ import {
   type LoaderContext,
   type LoadSettings,
 } from './load-options.ts'
-import type { LoadServices } from './load-services.ts'
+import { loadDurations } from './load-tables.ts'
 import { warnOfLostMethods } from './lost-methods.ts'
 
 /** How often the lease is renewed. The node may give it to another client after 2 s without a renewal. */
@@ -84,7 +88,8 @@ export class LoadRun {
    * The promise that the caller awaits. With `returnEarly` it may resolve before `end`, and otherwise it equals `end`.
    */
   readonly answer: Promise<LoadOutcome>
-  readonly #services: LoadServices
+  readonly #core: ClientCore
+  readonly #clock: Clock
   readonly #request: LoadRequest
   /** The cluster that granted the lease. A cluster that replaces it may use the same token for a different load. */
   readonly #clusterId: string
@@ -104,10 +109,11 @@ export class LoadRun {
   #hasLease: boolean
   #renewalTimer: Timer | undefined
 
-  constructor(services: LoadServices, request: LoadRequest) {
-    this.#services = services
+  constructor(core: ClientCore, request: LoadRequest) {
+    this.#core = core
+    this.#clock = core.ports.clock
     this.#request = request
-    this.#clusterId = services.core.router.topology.clusterId
+    this.#clusterId = core.router.topology.clusterId
     this.#hasLease = request.token > 0
     this.end = this.#run()
     this.answer =
@@ -127,21 +133,22 @@ export class LoadRun {
   }
 
   async #run(): Promise<LoadOutcome> {
-    const { clock, core, durations, reportNotStored } = this.#services
     const { region, key, settings, breaker, previous, token, isSuperseded, hasOtherCallers } = this.#request
     if (this.#hasLease) this.#renewLater()
-    const startMs = clock.monotonicMs()
+    const startMs = this.#clock.monotonicMs()
     let isAdmitted = false
     try {
       breaker?.admit()
       isAdmitted = true
-      const value = await core.ownWaits.run('load', region, [key], () =>
+      const value = await this.#core.ownWaits.run('load', region, [key], () =>
         // Batch and store loaders come without a breaker. They record their own metrics, once per query.
-        breaker === undefined ? this.#load() : core.meter.of(region.name).load([key], () => this.#load()),
+        breaker === undefined
+          ? this.#load()
+          : this.#core.meter.of(region.name).load([key], () => this.#load()),
       )
       breaker?.recordSuccess()
-      const loadMs = clock.monotonicMs() - startMs
-      durations.add(region, key, loadMs)
+      const loadMs = this.#clock.monotonicMs() - startMs
+      this.#core.features.get(loadDurations).add(region, key, loadMs)
       const loadedValue = value === SKIPPED ? undefined : value
       // The value passes through the region's schema, so that the caller gets what a hit would return.
       const validated =
@@ -150,7 +157,7 @@ export class LoadRun {
           : region.format.check(loadedValue)
       const end = {
         ...successOutcome(validated),
-        copy: hasOtherCallers === true ? copierOf(core.values, region, validated) : undefined,
+        copy: hasOtherCallers === true ? copierOf(this.#core.values, region, validated) : undefined,
       }
       this.#outcome = end
       const isStorable =
@@ -162,9 +169,9 @@ export class LoadRun {
         const reason = await this.#store(value, loadMs)
         if (reason === undefined) return end
         isShared = reason.reason !== 'refused'
-        reportNotStored({ region: region.name, key, ...reason })
+        this.#core.status.notStored({ region: region.name, key, ...reason })
       } else if (value === undefined && !this.#isSkipped) {
-        core.near?.of(region).forget(key)
+        this.#core.near?.of(region).forget(key)
         const confirmedUpToRequest = this.#confirmableRequest()
         if (previous !== undefined && token > 0 && (await this.#remove()))
           return { ...end, copy: () => undefined, confirmedUpToRequest }
@@ -197,7 +204,10 @@ export class LoadRun {
     const { region, key } = this.#request
     const returnEarly = this.#returnEarly
     this.#returnEarly = undefined
-    if (returnEarly === undefined || !this.#services.finishInBackground(region, key, request, bytes))
+    if (
+      returnEarly === undefined ||
+      !this.#core.features.get(backgroundStores).admit(region, key, request, bytes)
+    )
       return false
     this.#callerHasValue = true
     returnEarly(this.#outcome as LoadOutcome)
@@ -206,7 +216,7 @@ export class LoadRun {
 
   /** Makes copies of a value that was not stored, for the callers that wait. */
   #makeCopier(value: unknown): LoadOutcome['copy'] {
-    const { values } = this.#services.core
+    const { values } = this.#core
     const { region, key } = this.#request
     if (!this.#callerHasValue || value === undefined) return copierOf(values, region, value)
     return this.#backgroundWrite && copierOfStored(values, region, key, this.#backgroundWrite)
@@ -214,7 +224,7 @@ export class LoadRun {
 
   /** Calls the loader. Rejects if it does, and after `hardTimeout`. */
   #load(): Promise<unknown> {
-    const { applicationWaits } = this.#services.core
+    const { applicationWaits } = this.#core
     const { key, load, settings, previous } = this.#request
     const controller = new AbortController()
     const context: Omit<LoaderContext, 'signal'> = {
@@ -261,7 +271,7 @@ export class LoadRun {
 
   /** Stores the value, and returns the reason if that fails. The caller of `getOrSet` gets the value in any case. */
   async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'region' | 'key'> | undefined> {
-    const { status, values } = this.#services.core
+    const { status, values } = this.#core
     const { region, key, settings } = this.#request
     try {
       const mutation = this.#buildWrite(value)
@@ -293,14 +303,13 @@ export class LoadRun {
 
   /** Builds the write that stores the loaded value. @throws CacheError if the value or an option is invalid */
   #buildWrite(value: unknown, when?: SetOptions['when']): SetMutation {
-    const { core, defaults, random } = this.#services
     const { region, key, settings, token } = this.#request
     const { options, writeOptions } = settings
     const { ttl = options.ttl, grace = options.grace } = this.#loaderOptions
     const { accessControl = options.accessControl, encryption = options.encryption } = this.#loaderOptions
     const givenTtl = value === undefined ? options.negativeTtl : ttl
     const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
-    const jitteredTtlMs = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
+    const jitteredTtlMs = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(this.#core.random))
     const setOptions: SetOptions = {
       ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(jitteredTtlMs)),
       ...(grace === undefined ? {} : { grace }),
@@ -311,17 +320,7 @@ export class LoadRun {
       ...(encryption === undefined ? {} : { encryption }),
       ...(when === undefined ? {} : { when }),
     }
-    return setMutation(
-      core.values,
-      region,
-      key,
-      value,
-      setOptions,
-      defaults,
-      core.valueBytesMax,
-      core.copies,
-      token,
-    )
+    return setMutation(this.#core, region, key, value, setOptions, this.#core.settings, token)
   }
 
   /** Removes the old entry after the loader found nothing. Returns false on failure, for example on an older node. */
@@ -329,7 +328,7 @@ export class LoadRun {
     const { token, settings } = this.#request
     try {
       return await this.#write(
-        notFoundMutation(token, this.#encodedTags(), settings.writeOptions, this.#services.defaults),
+        notFoundMutation(token, this.#encodedTags(), settings.writeOptions, this.#core.settings),
       )
     } catch {
       return false
@@ -349,19 +348,18 @@ export class LoadRun {
 
   /** @returns undefined if another cluster has replaced the one that gave the lease */
   #submit(mutation: SetMutation): WriteCall | undefined {
-    const { core, clock } = this.#services
     const { region, key, settings } = this.#request
-    if (core.router.topology.clusterId !== this.#clusterId) {
+    if (this.#core.router.topology.clusterId !== this.#clusterId) {
       mutation.copy?.release()
       return undefined
     }
     const deadline = {
-      deadlineMs: clock.monotonicMs() + settings.cacheTimeoutMs,
+      deadlineMs: this.#clock.monotonicMs() + settings.cacheTimeoutMs,
       timeoutMs: settings.cacheTimeoutMs,
     }
-    const call = new WriteCall(core, region, key, mutation, deadline, 'getOrSet', false)
-    core.meter.traceRequest(call)
-    core.router.submit(call, 0)
+    const call = new WriteCall(this.#core, region, key, mutation, deadline, 'getOrSet', false)
+    this.#core.meter.traceRequest(call)
+    this.#core.router.submit(call, 0)
     return call
   }
 
@@ -392,14 +390,12 @@ export class LoadRun {
 
   /** Returns the client's default time to live, or else the region's, or else 30 s. A result of 0 means no expiry. */
   #defaultTtlMs(): number {
-    const { core, defaults } = this.#services
-    if (defaults.ttlMs >= 0) return defaults.ttlMs
-    return this.#request.region.record(core.router.topology).ttlMs || DEFAULT_LOAD_TTL_MS
+    if (this.#core.settings.ttlMs >= 0) return this.#core.settings.ttlMs
+    return this.#request.region.record(this.#core.router.topology).ttlMs || DEFAULT_LOAD_TTL_MS
   }
 
   #renewLater(): void {
-    const { scheduler } = this.#services
-    this.#renewalTimer = scheduler.after(RENEW_INTERVAL_MS, () => {
+    this.#renewalTimer = this.#core.scheduler.after(RENEW_INTERVAL_MS, () => {
       // After a failed request the lease may still be valid, so renewing goes on.
       void this.#sendLeaseStep('renew')
         .catch((error: unknown) => toCacheError(error).code !== 'CLOSED')
@@ -425,12 +421,10 @@ export class LoadRun {
   }
 
   #sendLeaseStep(step: LeaseStep, tags?: Uint8Array): Promise<boolean> {
-    const { core, clock } = this.#services
-    const { region, key, token, settings } = this.#request
-    if (core.router.topology.clusterId !== this.#clusterId) return Promise.resolve(false)
-    const call = new LeaseCall(region, key, token, step, clock.monotonicMs() + settings.cacheTimeoutMs, tags)
-    core.router.submit(call, 0)
-    return call.promise
+    const { token, settings } = this.#request
+    if (this.#core.router.topology.clusterId !== this.#clusterId) return Promise.resolve(false)
+    const deadlineMs = this.#clock.monotonicMs() + settings.cacheTimeoutMs
+    return submitCall(this.#core, leaseCall(this.#request, token, step, deadlineMs, tags))
   }
 }
 

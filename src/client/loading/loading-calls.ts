@@ -7,7 +7,6 @@ import { untilAborted } from '../calls/signals.ts'
 import { checkKey } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
 import { keysOf } from '../operations/many-keys.ts'
-import { backgroundStores } from './background-stores.ts'
 import { Breaker } from './breaker.ts'
 import { GetOrSet } from './get-or-set.ts'
 import { LoadBatch } from './load-batch.ts'
@@ -19,7 +18,6 @@ import {
   loadSettings,
 } from './load-options.ts'
 import type { LoadCall } from './load-run.ts'
-import { LoadDurations } from './load-services.ts'
 
 /** The most keys that `getOrSetMany` looks up at a time. */
 const BATCH_KEYS_MAX = 1024
@@ -29,26 +27,9 @@ const BATCH_KEYS_MAX = 1024
  * region's store can use its own.
  */
 function loadingFeature(core: ClientCore): { loads: GetOrSet; breaker: Breaker; check: LoadCall['check'] } {
-  const { clock, scheduler, random } = core.ports
-  const { ttlMs, durability, breaker } = core.settings
-  const loads = new GetOrSet({
-    core,
-    clock,
-    scheduler,
-    processHold: core.pending,
-    random,
-    defaults: { ttlMs, durability },
-    durations: new LoadDurations(),
-    reportLoaderError(key, error) {
-      // Closing the client aborts its loaders, which is not their fault.
-      if (core.status.state !== 'closed') core.status.reportLoaderError({ key, error })
-    },
-    reportNotStored: (what) => core.status.notStored(what),
-    finishInBackground: (...request) => core.features.get(backgroundStores).admit(...request),
-  })
   return {
-    loads,
-    breaker: new Breaker(clock, breaker),
+    loads: new GetOrSet(core),
+    breaker: new Breaker(core.ports.clock, core.settings.breaker),
     check: (rawOptions) => core.options.check('context.set', rawOptions),
   }
 }

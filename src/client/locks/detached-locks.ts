@@ -10,7 +10,7 @@ import type { ClientCore } from '../client-core.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { LockOptions } from '../options/methods.ts'
 import { SAFE_TTL_FRACTION } from './lock.ts'
-import { ExtendCall, UnlockCall } from './lock-calls.ts'
+import { extendCall, type LockCallBasis, unlockCall } from './lock-calls.ts'
 import { locking, settingsOf } from './locking-calls.ts'
 
 export interface DetachedLock {
@@ -46,23 +46,20 @@ export class DetachedLocks {
 
   /** Resolves to how long the lock can be relied on, or to undefined if it is lost. */
   async extend({ key, token, ttlMs }: DetachedLock, options: CallOptions): Promise<number | undefined> {
-    const { core, region } = this.#calls
-    const { clock } = core.ports
-    const startMs = clock.monotonicMs()
-    const call = new ExtendCall('extend', { region, key }, clock, startMs + core.timeoutMs(options), token)
-    if (!(await this.#calls.send(call, options))) return undefined
-    const sentMs = call.sentAt?.ms ?? startMs
-    return Math.max(0, Math.floor(sentMs + ttlMs * SAFE_TTL_FRACTION - clock.monotonicMs()))
+    const basis = this.#basisOf('extend', key, options)
+    const sentAt = await this.#calls.send(extendCall(basis, token), options)
+    if (sentAt === undefined) return undefined
+    return Math.max(0, Math.floor(sentAt.ms + ttlMs * SAFE_TTL_FRACTION - basis.clock.monotonicMs()))
   }
 
   /** Resolves to whether the cluster still had this grant. */
   release({ key, attempt, token }: DetachedLock, options: CallOptions): Promise<boolean> {
+    return this.#calls.send(unlockCall(this.#basisOf('release', key, options), attempt, token), options)
+  }
+
+  #basisOf(operation: string, key: string, options: CallOptions): LockCallBasis {
     const { core, region } = this.#calls
     const { clock } = core.ports
-    const deadlineMs = clock.monotonicMs() + core.timeoutMs(options)
-    return this.#calls.send(
-      new UnlockCall('release', { region, key }, clock, deadlineMs, attempt, token),
-      options,
-    )
+    return { operation, region, key, clock, deadlineMs: clock.monotonicMs() + core.timeoutMs(options) }
   }
 }

@@ -1,9 +1,11 @@
 /** Lists and breaks locks, for operators. */
 
 import type { ListedLock } from '../../wire/locks.ts'
+import { submitCall } from '../calls/call.ts'
+import { DescribedCall } from '../calls/described-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { Target } from '../calls/target.ts'
-import { ListLocksCall, UnlockCall } from './lock-calls.ts'
+import { describeLockPage, unlockCall } from './lock-calls.ts'
 
 const CONCURRENT_PARTITIONS = 64
 /**
@@ -21,14 +23,13 @@ export class LockInspector {
   /** All locks of the region that somebody holds. Keys are without the client's prefix. */
   async list(): Promise<ListedLock[]> {
     const { core, region } = this.#calls
-    const { firstPartition, partitionCount } = region.group(core.router.topology)
+    const partitions = region.partitions(core.router.topology)
     const found: ListedLock[] = []
-    for (let from = 0; from < partitionCount; from += CONCURRENT_PARTITIONS) {
-      const partitions = Array.from(
-        { length: Math.min(CONCURRENT_PARTITIONS, partitionCount - from) },
-        (_, i) => this.#listPartition(firstPartition + from + i),
-      )
-      found.push(...(await Promise.all(partitions)).flat())
+    while (partitions.length > 0) {
+      const lists = partitions
+        .splice(0, CONCURRENT_PARTITIONS)
+        .map((partition) => this.#listPartition(partition))
+      found.push(...(await Promise.all(lists)).flat())
     }
     return found
       .filter(({ key }) => key.startsWith(region.prefix))
@@ -50,25 +51,16 @@ export class LockInspector {
   async break({ key, token }: Pick<ListedLock, 'key' | 'token'>): Promise<boolean> {
     const { core, region } = this.#calls
     const { deadlineMs } = core.deadline(undefined)
-    const call = new UnlockCall(
-      'break',
-      { region, key },
-      core.ports.clock,
-      deadlineMs,
-      OPERATOR_ATTEMPT,
-      token,
-    )
-    core.router.submit(call, 0)
-    return call.promise
+    const basis = { operation: 'break', region, key, clock: core.ports.clock, deadlineMs }
+    return submitCall(core, unlockCall(basis, OPERATOR_ATTEMPT, token))
   }
 
   async #listPartition(partition: number): Promise<ListedLock[]> {
     const { core, region } = this.#calls
     const found: ListedLock[] = []
     for (let cursor = 0; ; ) {
-      const call = new ListLocksCall(region, partition, cursor, core.deadline(undefined).deadlineMs)
-      core.router.submit(call, 0)
-      const page = await call.promise
+      const call = new DescribedCall(core.deadline(undefined), describeLockPage(region, partition, cursor))
+      const page = await submitCall(core, call)
       found.push(...page.locks)
       cursor = page.next
       if (cursor === 0) return found

@@ -48,6 +48,10 @@ export interface Moment {
   readonly wallMs: number
 }
 
+export function now(clock: Clock): Moment {
+  return { ms: clock.monotonicMs(), wallMs: clock.wallMs() }
+}
+
 export interface HeldLockServices {
   readonly clock: Clock
   readonly scheduler: Scheduler

@@ -25,8 +25,7 @@ const EXTEND_TTL_FRACTION = 1 / 3
 const RETRY_TTL_FRACTION = 1 / 20
 
 export function locking(core: ClientCore): Locking {
-  const { clock, scheduler, random, brokenRules } = core.ports
-  return new Locking({ core, clock, scheduler, random, timeoutMs: core.settings.timeoutMs, brokenRules })
+  return new Locking(core)
 }
 
 export function lock(calls: RegionCalls, key: string, rawOptions: LockOptions | undefined): Promise<Lock> {

@@ -1,25 +1,13 @@
 /** Acquires, extends and releases the locks of one client. A lock granted after its caller gave up is released. */
 
-import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { type Random, randomHex } from '../../kernel/random.ts'
-import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
-import type { Scheduler } from '../../kernel/scheduler.ts'
+import { randomHex } from '../../kernel/random.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { type Attempt, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
-import { type CallServices, watchSignal } from '../calls/call.ts'
-import type { ClientMeter } from '../observing/client-meter.ts'
-import { type CallOptions, parseTimeoutMs } from '../options/client-options.ts'
-import { HeldLock, type HeldLockServices, type Moment } from './lock.ts'
-import { ExtendCall, type Grant, type LockAddress, LockCall, UnlockCall } from './lock-calls.ts'
-
-export interface LockingPorts {
-  readonly core: CallServices & { readonly meter: ClientMeter }
-  readonly clock: Clock
-  readonly scheduler: Scheduler
-  readonly random: Random
-  readonly timeoutMs: number
-  readonly brokenRules: BrokenRules | undefined
-}
+import { submitCall } from '../calls/call.ts'
+import type { ClientCore } from '../client-core.ts'
+import { HeldLock, type HeldLockServices, type Moment, now } from './lock.ts'
+import { extendCall, type Grant, type LockAddress, lockCall, unlockCall } from './lock-calls.ts'
 
 export interface LockSettings {
   readonly ttlMs: number
@@ -34,7 +22,7 @@ const WAIT_MS_MAX = 86_400_000
 const SAFE_WAIT_FRACTION = 0.9
 
 export class Locking {
-  readonly #ports: LockingPorts
+  readonly #core: ClientCore
   readonly #clientId: string
   #attemptCount = 0
   #isClosed = false
@@ -44,12 +32,12 @@ export class Locking {
   readonly #countsFromSend: boolean
   readonly #releasesUnwantedGrants: boolean
 
-  constructor(ports: LockingPorts) {
-    this.#ports = ports
-    this.#clientId = randomHex(ports.random, 16)
-    this.#readsClock = isRuleEnabled(ports.brokenRules, 'lock-reads-clock')
-    this.#countsFromSend = isRuleEnabled(ports.brokenRules, 'lock-from-send')
-    this.#releasesUnwantedGrants = isRuleEnabled(ports.brokenRules, 'lock-unwanted-released')
+  constructor(core: ClientCore) {
+    this.#core = core
+    this.#clientId = randomHex(core.random, 16)
+    this.#readsClock = isRuleEnabled(core.brokenRules, 'lock-reads-clock')
+    this.#countsFromSend = isRuleEnabled(core.brokenRules, 'lock-from-send')
+    this.#releasesUnwantedGrants = isRuleEnabled(core.brokenRules, 'lock-unwanted-released')
   }
 
   /** Acquires a lock. Resolves to undefined if other clients hold it for all of `waitMs`. */
@@ -58,14 +46,13 @@ export class Locking {
     address: LockAddress,
     settings: LockSettings,
   ): Promise<HeldLock | undefined> {
-    const { clock } = this.#ports
+    const { clock } = this.#core.ports
     const untilMs = clock.monotonicMs() + settings.waitMs
     let attempt = this.#nextAttempt()
     for (;;) {
-      const call = this.#createLockCall(operation, address, settings, attempt, untilMs)
-      const grant = await this.#requestGrant(call, address, attempt, settings.signal)
+      const grant = await this.#requestGrant(operation, address, settings, attempt, untilMs)
       if (grant !== undefined) {
-        const ttlStart = await this.#establishTtlStart(call, grant, address, attempt, settings)
+        const ttlStart = await this.#establishTtlStart(grant, address, attempt, settings)
         const lock = ttlStart && this.#createHeldLock(address, attempt, grant.token, settings.ttlMs, ttlStart)
         if (lock?.isHeld === true) return lock
         // The grant arrived too late to be relied on, so release it and begin a new attempt.
@@ -95,38 +82,26 @@ export class Locking {
     return { client: this.#clientId, number: ++this.#attemptCount }
   }
 
-  #createLockCall(
+  async #requestGrant(
     operation: string,
     address: LockAddress,
-    { ttlMs, timeoutMs }: LockSettings,
+    { ttlMs, timeoutMs, signal }: LockSettings,
     attempt: Attempt,
     untilMs: number,
-  ): LockCall {
-    const { clock } = this.#ports
-    const endMs = Math.min(untilMs, clock.monotonicMs() + WAIT_MS_MAX)
-    return new LockCall(operation, address, clock, endMs + timeoutMs, {
-      attempt,
-      ttlMs,
-      untilMs: endMs,
-      onUnwantedGrant: (token) => this.#cancelAttempt(address, attempt, token),
-    })
-  }
-
-  async #requestGrant(
-    call: LockCall,
-    address: LockAddress,
-    attempt: Attempt,
-    signal: AbortSignal | undefined,
   ): Promise<Grant | undefined> {
-    const { core } = this.#ports
-    if (signal !== undefined) watchSignal(call, signal, core)
-    core.meter.traceRequest(call)
-    if (!call.isSettled(0)) core.router.submit(call, 0)
+    const { clock } = this.#core.ports
+    const endMs = Math.min(untilMs, clock.monotonicMs() + WAIT_MS_MAX)
+    const onUnwantedGrant = (token: LockToken): void => this.#cancelAttempt(address, attempt, token)
+    const call = lockCall(
+      { operation, ...address, clock, deadlineMs: endMs + timeoutMs },
+      { attempt, ttlMs, untilMs: endMs, onUnwantedGrant },
+    )
+    this.#core.meter.traceRequest(call)
     try {
-      return await call.promise
+      return await submitCall(this.#core, call, signal)
     } catch (error) {
       // The node may have queued or granted the request, so cancel the attempt.
-      if (call.sentAt !== undefined) this.#cancelAttempt(address, attempt, NO_TOKEN)
+      if (call.wasSent) this.#cancelAttempt(address, attempt, NO_TOKEN)
       throw error
     }
   }
@@ -134,7 +109,9 @@ export class Locking {
   /** Cancels an unwanted attempt or grant, so that other clients need not wait for it to expire (R95). */
   #cancelAttempt(address: LockAddress, attempt: Attempt, token: LockToken): void {
     if (!this.#releasesUnwantedGrants) return
-    void this.#unlock('lock', address, attempt, token, this.#ports.timeoutMs, undefined).catch(() => {})
+    void this.#unlock('lock', address, attempt, token, this.#core.settings.timeoutMs, undefined).catch(
+      () => {},
+    )
   }
 
   /**
@@ -144,15 +121,14 @@ export class Locking {
    * @returns undefined if the lock is lost already
    */
   async #establishTtlStart(
-    call: LockCall,
-    { token, waitedMs }: Grant,
+    { token, waitedMs, sentAt }: Grant,
     address: LockAddress,
     attempt: Attempt,
     { ttlMs, timeoutMs, signal }: LockSettings,
   ): Promise<Moment | undefined> {
-    const ttlStart = this.#earliestGrantTime(call, waitedMs)
+    const ttlStart = this.#earliestGrantTime(sentAt, waitedMs)
     if (waitedMs < ttlMs) return ttlStart
-    const { router } = this.#ports.core
+    const { router } = this.#core
     const { clusterId } = router.topology
     try {
       return await this.#extend(address, token, Math.min(timeoutMs, ttlMs), signal)
@@ -167,11 +143,8 @@ export class Locking {
   }
 
   /** Returns the earliest moment at which the node can have granted the lock. */
-  #earliestGrantTime(call: LockCall, waitedMs: number): Moment {
-    const { clock } = this.#ports
-    const { sentAt } = call
-    if (sentAt === undefined || !this.#countsFromSend)
-      return { ms: clock.monotonicMs(), wallMs: clock.wallMs() }
+  #earliestGrantTime(sentAt: Moment, waitedMs: number): Moment {
+    if (!this.#countsFromSend) return now(this.#core.ports.clock)
     const safeWaitMs = waitedMs * SAFE_WAIT_FRACTION
     return { ms: sentAt.ms + safeWaitMs, wallMs: sentAt.wallMs + safeWaitMs }
   }
@@ -183,7 +156,7 @@ export class Locking {
     ttlMs: number,
     ttlStart: Moment,
   ): HeldLock {
-    const { clock, scheduler } = this.#ports
+    const { clock, scheduler } = this.#core.ports
     const services: HeldLockServices = {
       clock,
       scheduler,
@@ -192,12 +165,12 @@ export class Locking {
         this.#extend(
           address,
           token,
-          Math.min(this.#timeoutMs(options), Math.max(1, lock.leftMs)),
+          Math.min(this.#core.timeoutMs(options), Math.max(1, lock.leftMs)),
           options?.signal,
         ),
       release: async (lock, options) => {
         this.#heldLocks.delete(lock)
-        await this.#unlock('release', address, attempt, token, this.#timeoutMs(options), options?.signal)
+        await this.#unlock('release', address, attempt, token, this.#core.timeoutMs(options), options?.signal)
       },
     }
     const lock = new HeldLock(services, address.key, attempt, token, ttlMs, ttlStart)
@@ -213,11 +186,10 @@ export class Locking {
     timeoutMs: number,
     signal: AbortSignal | undefined,
   ): Promise<Moment | undefined> {
-    const { clock, core } = this.#ports
-    const call = new ExtendCall('extend', address, clock, clock.monotonicMs() + timeoutMs, token)
-    if (signal !== undefined) watchSignal(call, signal, core)
-    if (!call.isSettled(0)) core.router.submit(call, 0)
-    return (await call.promise) ? call.sentAt : undefined
+    const { clock } = this.#core.ports
+    const deadlineMs = clock.monotonicMs() + timeoutMs
+    const call = extendCall({ operation: 'extend', ...address, clock, deadlineMs }, token)
+    return await submitCall(this.#core, call, signal)
   }
 
   async #unlock(
@@ -228,14 +200,9 @@ export class Locking {
     timeoutMs: number,
     signal: AbortSignal | undefined,
   ): Promise<void> {
-    const { clock, core } = this.#ports
-    const call = new UnlockCall(operation, address, clock, clock.monotonicMs() + timeoutMs, attempt, token)
-    if (signal !== undefined) watchSignal(call, signal, core)
-    if (!call.isSettled(0)) core.router.submit(call, 0)
-    await call.promise
-  }
-
-  #timeoutMs(options: CallOptions | undefined): number {
-    return options?.timeout === undefined ? this.#ports.timeoutMs : parseTimeoutMs(options.timeout)
+    const { clock } = this.#core.ports
+    const deadlineMs = clock.monotonicMs() + timeoutMs
+    const call = unlockCall({ operation, ...address, clock, deadlineMs }, attempt, token)
+    await submitCall(this.#core, call, signal)
   }
 }

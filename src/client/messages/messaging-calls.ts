@@ -2,13 +2,12 @@
 
 import { CacheError, invalidArgument, throwIfAborted } from '../../kernel/errors.ts'
 import { checkType, warnOfUnknown } from '../../kernel/option-checks.ts'
-import { watchSignal } from '../calls/call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { PublishOptions } from '../options/client-options.ts'
 import type { SubscribeOptions } from '../options/methods.ts'
 import { encodePattern } from '../searches/scan.ts'
-import { CountSubscribersCall } from './message-calls.ts'
+import { describeSubscriberCount } from './message-calls.ts'
 import { Messaging, type OpenSubscription } from './messaging.ts'
 import type { MessageHandler, Subscription } from './subscription.ts'
 
@@ -75,9 +74,7 @@ export async function openSubscription<T>(
   registration.weight = weight
   inbox.hold()
   try {
-    await registration.begin(deadline, (call) => {
-      if (signal !== undefined) watchSignal(call, signal, core)
-    })
+    await registration.begin(deadline, signal)
     throwIfAborted(signal)
     if (inbox.closed) throw new CacheError('CLOSED', 'the client was closed')
   } catch (error) {
@@ -91,10 +88,7 @@ export async function openSubscription<T>(
 
 /** Counts the subscribers of a channel, without the subscribers of patterns. */
 export function countSubscribers(calls: RegionCalls, channel: string): Promise<number> {
-  return calls.send(
-    new CountSubscribersCall(calls.region, channel, calls.core.deadline(undefined)),
-    undefined,
-  )
+  return calls.request(describeSubscriberCount(calls.region, channel))
 }
 
 function parseChannelOrPattern(

@@ -11,6 +11,7 @@ import { MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { type PendingBudget, reserve } from '../calls/pending.ts'
+import { signalError } from '../calls/signals.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { PublishOptions } from '../options/client-options.ts'
 import { type EncodedMessage, outcomeUnknownError, PublishCall } from './message-calls.ts'
@@ -121,7 +122,7 @@ export class Publisher {
         'VALUE_TOO_LARGE',
         `the message has ${bytes} bytes encoded; at most ${MESSAGE_BYTES_MAX} are allowed: store the value under a key and publish the key`,
       )
-    if (signal?.aborted === true) throw abortError(signal.reason)
+    if (signal?.aborted === true) throw signalError(signal.reason)
     if (bytes > this.#freeSpace.bytes)
       throw new CacheError(
         'OVERLOADED',
@@ -141,7 +142,7 @@ export class Publisher {
     queue.waiting.add(publication)
     if (signal !== undefined)
       publication.unwatch = signals.watch(signal, (reason) =>
-        this.#failMessage(queue, publication, abortError(reason)),
+        this.#failMessage(queue, publication, signalError(reason)),
       )
     if (deadline.deadlineMs < this.#timerDeadlineMs) this.#armTimer(deadline.deadlineMs)
     return publication.promise
@@ -239,8 +240,4 @@ export class Publisher {
     this.#timerDeadlineMs = Number.POSITIVE_INFINITY
     if (nextMs < Number.POSITIVE_INFINITY) this.#armTimer(nextMs)
   }
-}
-
-function abortError(reason: unknown): CacheError {
-  return new CacheError('ABORTED', 'the call was aborted by its signal', { cause: reason })
 }

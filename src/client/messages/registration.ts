@@ -15,11 +15,13 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
+import { submitCall } from '../calls/call.ts'
+import { DescribedCall } from '../calls/described-call.ts'
 import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { Continuity } from './continuity.ts'
 import type { Term } from './message-calls.ts'
-import { SubscribeCall, type SubscriptionState, UnsubscribeCall } from './message-calls.ts'
+import { describeSubscribe, describeUnsubscribe, type SubscriptionState } from './message-calls.ts'
 
 /** Stands for a channel's partition until the first answer names it. */
 const UNKNOWN_PARTITION = -1
@@ -96,8 +98,8 @@ export class Registration implements SubscriptionState {
   }
 
   /** Registers the subscription for the first time. @throws CacheError if that was not possible in time */
-  async begin(deadline: Deadline, onCall: (call: SubscribeCall) => void): Promise<void> {
-    await this.#coverAllPartitions(deadline, onCall)
+  async begin(deadline: Deadline, signal: AbortSignal | undefined): Promise<void> {
+    await this.#coverAllPartitions(deadline, signal)
     this.#isLive = true
     // A gap during the first registration is reported only if a message arrived before the gap. The application would
     // otherwise mistake that message for the newest.
@@ -216,18 +218,14 @@ export class Registration implements SubscriptionState {
   }
 
   /** Sends SUBSCRIBE until every partition is covered by its current primary. */
-  async #coverAllPartitions(deadline: Deadline, onCall?: (call: SubscribeCall) => void): Promise<void> {
-    const { router } = this.#services
+  async #coverAllPartitions(deadline: Deadline, signal?: AbortSignal): Promise<void> {
     for (;;) {
       const missing = this.#uncoveredPartitions()
       if (missing.length === 0 || this.isClosed) return
       const results = await Promise.allSettled(
-        missing.map((partition) => {
-          const call = new SubscribeCall(this, partition, deadline)
-          onCall?.(call)
-          if (!call.settled) router.submit(call, 0)
-          return call.promise
-        }),
+        missing.map((partition) =>
+          submitCall(this.#services, new DescribedCall(deadline, describeSubscribe(this, partition)), signal),
+        ),
       )
       const failed = results.find((result) => result.status === 'rejected')
       if (failed !== undefined) throw failed.reason
@@ -283,16 +281,14 @@ export class Registration implements SubscriptionState {
       return this.#coverageByPartition.size === 0
         ? [UNKNOWN_PARTITION]
         : [...this.#coverageByPartition.keys()]
-    const { firstPartition, partitionCount } = this.region.group(topology)
-    return Array.from({ length: partitionCount }, (_, i) => firstPartition + i)
+    return this.region.partitions(topology)
   }
 
   async #renew(): Promise<void> {
     this.#isRenewing = true
     for (let attempt = 0; !this.isClosed; attempt++) {
       try {
-        const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
-        await this.#coverAllPartitions({ deadlineMs, timeoutMs })
+        await this.#coverAllPartitions({ ...this.#services.deadline(undefined) })
         // The topology may have changed again while this function waited for its turn.
         if (this.#isComplete()) break
       } catch (error) {
@@ -323,9 +319,7 @@ export class Registration implements SubscriptionState {
     this.#moves = { link, partitions }
     this.#services.scheduler.endOfTurn(() => {
       this.#moves = undefined
-      const call = new UnsubscribeCall(link, this.id, this.#services.deadline(undefined), partitions)
-      call.promise.catch(() => {})
-      this.#services.router.submit(call, 0)
+      this.#sendUnsubscribe(link, partitions).catch(() => {})
     })
     return true
   }
@@ -349,16 +343,16 @@ export class Registration implements SubscriptionState {
   }
 
   async #unsubscribe(links: readonly Link[]): Promise<void> {
-    const { router } = this.#services
     await Promise.allSettled(
       links.map((link) => {
         this.#contactedLinks.delete(link)
-        if (link.isDown) return undefined
-        const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
-        const call = new UnsubscribeCall(link, this.id, { deadlineMs, timeoutMs })
-        router.submit(call, 0)
-        return call.promise
+        return link.isDown ? undefined : this.#sendUnsubscribe(link)
       }),
     )
+  }
+
+  #sendUnsubscribe(link: Link, movedPartitions?: readonly number[]): Promise<void> {
+    const description = describeUnsubscribe(link, this, movedPartitions)
+    return submitCall(this.#services, new DescribedCall(this.#services.deadline(undefined), description))
   }
 }

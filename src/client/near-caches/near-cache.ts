@@ -109,14 +109,9 @@ export class NearCache implements NearStore {
 
   /** Returns the value, `undefined` if the key is known to have none, or MISS. */
   read(region: RegionHandle, key: string, stalenessMs: number = this.#stalenessMs): unknown {
-    const entry = this.#find(region, key, stalenessMs)
+    const entry = this.entry(region, key, stalenessMs)
     if (entry === undefined) return MISS
     return this.valueOf(entry)
-  }
-
-  /** Looks the key up as `read` does, but returns the entry, for callers that need its metadata. */
-  entry(region: RegionHandle, key: string, stalenessMs: number = this.#stalenessMs): NearEntry | undefined {
-    return this.#find(region, key, stalenessMs)
   }
 
   /**
@@ -124,7 +119,7 @@ export class NearCache implements NearStore {
    * have deleted the key.
    */
   readStale(region: RegionHandle, key: string, graceMs: number): { readonly value: unknown } | undefined {
-    const entry = this.#find(region, key, this.#stalenessMs, graceMs)
+    const entry = this.entry(region, key, this.#stalenessMs, graceMs)
     return entry === undefined || entry.isAbsent ? undefined : { value: this.valueOf(entry) }
   }
 
@@ -150,7 +145,13 @@ export class NearCache implements NearStore {
     entry.bytes = undefined
   }
 
-  #find(region: RegionHandle, key: string, stalenessMs: number, graceMs = 0): NearEntry | undefined {
+  /** Looks the key up, and returns its entry, for callers that need its metadata. */
+  entry(
+    region: RegionHandle,
+    key: string,
+    stalenessMs: number = this.#stalenessMs,
+    graceMs = 0,
+  ): NearEntry | undefined {
     const entry = this.#entries.get(key)
     if (entry === undefined || entry.region.formatId !== region.formatId) {
       this.misses++

@@ -9,12 +9,19 @@ import type { Version } from '../../kernel/ids.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { Flag, Opcode, writeOperationId, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import {
+  Flag,
+  Opcode,
+  ReadCode,
+  writeOperationId,
+  writeOperationStart,
+  writeTarget,
+} from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type CallServices, type Deadline, PrimaryCall } from '../calls/call.ts'
+import { type CallServices, OneCall } from '../calls/call.ts'
 import { withStackAbove } from '../calls/call-error.ts'
 import { Answer, conditionEpochToSend, type Mutation, type WriteDefaults } from '../calls/mutation.ts'
-import type { OperationIds } from '../calls/operation-ids.ts'
+import { OperationId } from '../calls/operation-ids.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { requireProtocolVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
@@ -111,15 +118,8 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
       options,
       ({ grace: _grace, ...checkedOptions } = {}) => {
         const { core, region } = this.#calls
-        return setMutation(
-          core.values,
-          region,
-          key,
-          value,
-          checkedOptions,
-          this.#defaults,
-          INLINE_VALUE_BYTES_MAX,
-        )
+        const services = { values: core.values, valueBytesMax: INLINE_VALUE_BYTES_MAX }
+        return setMutation(services, region, key, value, checkedOptions, this.#defaults)
       },
     )
   }
@@ -193,21 +193,9 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   /** Sends the group. Rejects with INVALID_ARGUMENT when the keys are in different partitions. */
   execute(options?: WriteOptions): Promise<AtomicResult<R>> {
     const calls = this.#calls
-    return calls.enter('atomic.execute', undefined, options, (checkedOptions) => {
-      const { core, region, defaults } = calls
-      return calls.send(
-        new AtomicCall(
-          core,
-          region,
-          this.#checks,
-          this.#writes,
-          checkedOptions,
-          defaults,
-          core.deadline(checkedOptions),
-        ),
-        checkedOptions,
-      )
-    }) as Promise<AtomicResult<R>>
+    return calls.enter('atomic.execute', undefined, options, (checkedOptions) =>
+      calls.send(new AtomicCall(calls, this.#checks, this.#writes, checkedOptions), checkedOptions),
+    ) as Promise<AtomicResult<R>>
   }
 
   #addWrite<O extends object>(
@@ -263,8 +251,11 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   }
 }
 
-class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
+class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
   readonly isWrite = true
+  readonly readKind = ReadCode.primary
+  readonly lane = 'operations'
+  readonly slots = 1
   readonly operation = 'atomic.execute'
   readonly #services: CallServices
   readonly #region: RegionHandle
@@ -274,20 +265,17 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   readonly #replication: number
   readonly #timeoutMs: number
   readonly #memberTarget: Target
-  #operationNumber = 0
-  #operationIds: OperationIds | undefined
+  #id: OperationId | undefined
 
   constructor(
-    services: CallServices,
-    region: RegionHandle,
+    { core, region, defaults }: RegionCalls,
     checks: readonly Check[],
     writes: readonly Write[],
     options: WriteOptions | undefined,
-    defaults: WriteDefaults,
-    deadline: Deadline,
   ) {
+    const deadline = core.deadline(options)
     super(deadline.deadlineMs, undefined)
-    this.#services = services
+    this.#services = core
     this.#region = region
     // Copy the lists, because the application may keep adding to its group while this call is in flight.
     this.#checks = [...checks]
@@ -296,7 +284,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     this.#replication = replicationOf(options)
     this.#timeoutMs = deadline.timeoutMs
-    this.#memberTarget = new Target(services.router.topology)
+    this.#memberTarget = new Target(core.router.topology)
   }
 
   enqueue(order: CallOrder): void {
@@ -334,16 +322,13 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const start = w.length
-    if (this.#operationIds === undefined) {
-      this.#operationNumber = link.ids.next()
-      this.#operationIds = link.ids
-    }
-    const session = this.#operationIds === link.ids ? undefined : this.#operationIds.session
+    this.#id ??= new OperationId(link.ids)
+    const session = this.#id.sessionFor(link.ids)
     const durability = durabilityFor(this.#replication, this.#durability, target)
     const flags = (durability << 2) | (session === undefined ? 0 : Flag.session)
     writeOperationStart(w, Opcode.atomic, flags, this.#timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
-    writeOperationId(w, this.#operationNumber, session)
+    writeOperationId(w, this.#id.counter, session)
     w.varint(this.#checks.length + this.#writes.length)
     const memberTarget = this.#memberTarget
     for (const { key, check } of this.#checks) {
@@ -371,7 +356,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
         mutation instanceof RateLimitMutation ? SECURITY_VERSION : mutation.version,
         link,
       )
-      mutation.encode(w, 0, memberTarget, 0, undefined, -1, link)
+      mutation.encode(w, 0, memberTarget, undefined, -1, link)
     }
     if (w.length - start > GROUP_BYTES_MAX) {
       throw new CacheError(
@@ -428,12 +413,12 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   }
 
   override reject(slot: number, error: CacheError): void {
-    this.#operationIds?.finish(this.#operationNumber)
+    this.#id?.finish()
     super.reject(slot, error)
   }
 
   #finish(result: AtomicResult<unknown>): void {
-    if (!this.isReadingLateResult) this.#operationIds?.finish(this.#operationNumber)
+    if (!this.isReadingLateResult) this.#id?.finish()
     this.resolve(result)
   }
 }

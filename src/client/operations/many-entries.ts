@@ -135,11 +135,10 @@ class SetManyCall {
 
   #mutationOf(key: string, value: unknown, uncheckedOptions: SetOptions | undefined): SetMutation {
     const { core, region, defaults } = this.#calls
-    const { values, valueBytesMax, copies } = core
     const entryOptions = core.options.check('an entry of mset', uncheckedOptions)
     const options =
       entryOptions === undefined ? this.#options : mergeOptions('mset', this.#options, entryOptions)
-    return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
+    return setMutation(core, region, key, value, options, defaults)
   }
 
   async #writeOne([key, value, entryOptions]: EntryTuple): PendingOutcomes {

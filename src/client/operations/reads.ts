@@ -9,9 +9,11 @@ import { encodeTags } from '../calls/mutation.ts'
 import type { Link } from '../calls/pending.ts'
 import { ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { type RawValue, rawCodec } from '../codecs/raw-value.ts'
 import { MISS } from '../near-caches/near-cache.ts'
 import { mayUseNearCache, NearRead, stalenessOf } from '../near-caches/near-read.ts'
-import { type ReadOptions, readCode } from '../options/client-options.ts'
+import { type CallOptions, type ReadOptions, readCode } from '../options/client-options.ts'
+import type { Entry } from './entry.ts'
 
 /** A `get` without options is the hottest path, so it bypasses `calls.enter` and allocates as little as possible. */
 export function getWithoutOptions(
@@ -79,6 +81,29 @@ export function readChecked(
     if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
   }
   return calls.send(call, options)
+}
+
+/** Reads an entry from a node as a step of another call, and leaves its value as it is stored. */
+export function readRawEntry(
+  calls: RegionCalls,
+  key: string,
+  readKind: number,
+  options: CallOptions | undefined,
+  flags = 0,
+): Promise<Entry<RawValue> | undefined> {
+  const { core, region } = calls
+  const { router, clock, signals } = core
+  const services = {
+    router,
+    clock,
+    signals,
+    values: core.features.get(rawCodec),
+    wallMs: () => core.wallMs(),
+  }
+  const deadline = core.deadline(options)
+  const call = new ReadCall(services, region, key, Opcode.getEntry, readKind, flags, deadline, undefined)
+  // The raw codec makes every value a RawValue.
+  return calls.send(call, options) as Promise<Entry<RawValue> | undefined>
 }
 
 const ALWAYS_THROWN_CODES: ReadonlySet<string> = new Set([

@@ -142,20 +142,24 @@ export class SetMutation extends Mutation {
   }
 }
 
+/** How a value is encoded, how large it may be, and the pool that it is copied into. `ClientCore` has these fields. */
+interface ValueServices {
+  readonly values: ValueCodec
+  readonly valueBytesMax: number
+  readonly copies?: CopyPool
+}
+
 /**
- * @param copyPool the pool that the value is copied into
  * @param token the token of the fill lease, or 0 if there is no lease
  * @throws CacheError when the value or an option is invalid
  */
 export function setMutation(
-  valueCodec: ValueCodec,
+  { values, valueBytesMax, copies }: ValueServices,
   region: RegionHandle,
   key: string,
   value: unknown,
   options: SetOptions | undefined,
   defaults: WriteDefaults,
-  valueBytesMax: number,
-  copyPool?: CopyPool,
   token = 0,
 ): SetMutation {
   const graceMs = options?.grace === undefined ? 0 : parseGraceMs(options.grace)
@@ -177,8 +181,8 @@ export function setMutation(
   // The codec skips the schema for `undefined`, because loads store it to mean "not found". An ordinary `set` of
   // `undefined` must match the schema, so it is checked here.
   if (value === undefined && token === 0) region.format?.check(value)
-  valueCodec.encodeFor(region, key, value, options?.encryption)
-  mutation.setValue(valueCodec, valueBytesMax, copyPool)
+  values.encodeFor(region, key, value, options?.encryption)
+  mutation.setValue(values, valueBytesMax, copies)
   return mutation
 }
 

@@ -1,17 +1,16 @@
-/** Calls on a whole region: clear and stats. */
+/** Implements `clear`, and the pacing of calls that send a request to each partition of a region. */
 
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { Flag } from '../../wire/operations.ts'
+import { Flag, Opcode } from '../../wire/operations.ts'
 import { errorOfCall } from '../calls/call-error.ts'
-import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
+import type { CallDescription } from '../calls/described-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { replicationOf } from '../calls/replication.ts'
+import { durabilityFor, replicationOf } from '../calls/replication.ts'
 import { RegionHandle } from '../calls/target.ts'
-import { type NodeStats, parseNodeStats, type Stats, sumStats } from '../inspection/stats.ts'
-import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
+import { durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
-import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
+import { allAnswers, partitionsWithKeys } from '../searches/search.ts'
 
 /**
  * How a call paces itself through the partitions of a region. After each step it pauses for as long as the step took,
@@ -52,18 +51,16 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
       options,
       async () => {
         core.near?.onBulkWrite(region)
-        const allPartitions = partitionsOf(calls)
+        const allPartitions = region.partitions(core.router.topology)
         // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
         // calls. Also skip it with the option `replication`, which a search cannot enforce.
         const partitions =
           allPartitions.length <= CLEAR_PACING.partitions || replication > 0
             ? allPartitions
             : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
+        const clear = describeClear(region, durability, replication)
         await forEachPartitionPaced(calls, partitions, CLEAR_PACING, async (partition) => {
-          const count = await calls.send(
-            new ClearCall(region, partition, durability, core.deadline(options), replication),
-            options,
-          )
+          const count = await calls.request({ ...clear, at: partition }, options)
           removedCount += count
         })
         core.near?.onBulkWrite(region)
@@ -86,13 +83,30 @@ export function clearAtOtherSites(
 ): Promise<void> {
   const { core, region, defaults } = calls
   const prefixedRegion = new RegionHandle(region.name, region.prefix + prefix)
-  return forEachPartitionPaced(calls, partitionsOf(calls), OTHER_SITES_PACING, async (partition) => {
-    const deadline = core.deadline(options)
-    await calls.send(
-      new ClearCall(prefixedRegion, partition, defaults.durability, deadline, 0, Flag.elsewhere),
-      options,
-    )
+  const clear = describeClear(prefixedRegion, defaults.durability, 0, Flag.elsewhere)
+  const partitions = region.partitions(core.router.topology)
+  return forEachPartitionPaced(calls, partitions, OTHER_SITES_PACING, async (partition) => {
+    await calls.request({ ...clear, at: partition }, options)
   })
+}
+
+/** CLEAR deletes the entries under the region's prefix from one partition, and returns their number. */
+function describeClear(
+  region: RegionHandle,
+  durability: number,
+  replication: number,
+  flags = 0,
+): Omit<CallDescription<number>, 'at'> {
+  return {
+    operation: 'clear',
+    opcode: Opcode.clear,
+    isWrite: true,
+    hasOperationId: true,
+    region,
+    flags: (target) => (durabilityFor(replication, durability, target) << 2) | flags,
+    write: (w) => w.blob(region.prefixBytes),
+    read: (r) => r.varint(),
+  }
 }
 
 /**
@@ -140,28 +154,4 @@ export async function forEachPartitionPaced(
 /** Returns a replica's node index. Rank 0 is the primary, and rank 1 the follower that completes its quorum. */
 function replicaOf({ partitions, nodes }: Topology, partition: number, rank: number): number {
   return partitions[partition]?.inSync[rank] ?? nodes.length
-}
-
-/** Sums the statistics of the nodes that answer. Rejects if none does. */
-export async function regionStats(calls: RegionCalls, options: CallOptions | undefined): Promise<Stats> {
-  const { core, region } = calls
-  const links = core.router.nodes
-  core.near?.reportHits()
-  const answers = await Promise.allSettled(
-    links.map(async (link) =>
-      parseNodeStats(
-        link.name,
-        await calls.send(new StatsCall(region, link, core.deadline(options)), options),
-      ),
-    ),
-  )
-  const nodes: NodeStats[] = []
-  const missing: string[] = []
-  answers.forEach((answer, index) => {
-    if (answer.status === 'fulfilled') nodes.push(answer.value)
-    else missing.push(links[index]?.name ?? '')
-  })
-  const failure = answers.find((answer) => answer.status === 'rejected')
-  if (nodes.length === 0 && failure !== undefined) throw failure.reason
-  return sumStats(nodes, missing, core.status.mismatchesOf(region.name))
 }

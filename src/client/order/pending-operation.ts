@@ -10,7 +10,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { slotOf } from '../../kernel/key-table.ts'
 import { BEFORE_ALL, RECORD_VERSION, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
-import type { OperationIds } from '../calls/operation-ids.ts'
+import { OperationId } from '../calls/operation-ids.ts'
 import type { Call, Link, PendingRing } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import type { QueueEntry, RegionQueues } from './key-queue.ts'
@@ -86,9 +86,7 @@ export class PendingOperation extends PendingWrite {
   partition = 0
   partitionEpoch = 0
   /** The operation id under which the node logs a read's answer, if `isRecorded` is set. */
-  #readOperationId:
-    | { readonly ids: OperationIds; readonly session: string; readonly counter: number }
-    | undefined
+  #readOperationId: OperationId | undefined
 
   constructor(
     region: RegionQueues<PendingOperation>,
@@ -163,8 +161,7 @@ export class PendingOperation extends PendingWrite {
       return
     }
     if (this.isRecorded) {
-      if (this.access === 'read')
-        this.#readOperationId ??= { ids: link.ids, session: link.ids.session, counter: link.ids.next() }
+      if (this.access === 'read') this.#readOperationId ??= new OperationId(link.ids)
       writeRecord(w, this.#readOperationId)
     }
     const { droppedBy, overtakenBy } = this
@@ -200,7 +197,7 @@ export class PendingOperation extends PendingWrite {
   override end(outcome: unknown): void {
     if (this.hasEnded) return
     super.end(outcome)
-    this.#readOperationId?.ids.finish(this.#readOperationId.counter)
+    this.#readOperationId?.finish()
     this.region.events.ended(this)
   }
 

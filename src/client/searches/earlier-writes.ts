@@ -29,7 +29,7 @@ import { PORTION_MAX } from '../calls/portions.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
 import { KEY_BUFFER_BYTES, type RegionHandle, writeStoredKey } from '../calls/target.ts'
-import { WriteCall } from '../calls/write-call.ts'
+import { sendWrite } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import type { Entry } from '../operations/entry.ts'
 import { readChecked } from '../operations/reads.ts'
@@ -278,12 +278,10 @@ class Invalidation implements LaterInvalidation {
   ): Promise<boolean> {
     const { region, key } = entry
     const calls = this.#callsOf(region)
-    const { core, defaults } = calls
-    const deletion = new OvertakenEntryDeletion(defaults, valueVersion, mayRead)
+    const deletion = new OvertakenEntryDeletion(calls.defaults, valueVersion, mayRead)
     if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
-    const call = new WriteCall(core, region, key, deletion, core.deadline(options), 'delete')
     try {
-      return (await calls.send(call, options)) === true
+      return (await sendWrite(calls, 'delete', key, deletion, options)) === true
     } catch (error) {
       if (!mayRead || toCacheError(error).code !== 'PERMISSION_DENIED') throw error
       return this.#removeEntry(entry, valueVersion, options, false)
@@ -434,7 +432,7 @@ class OvertakenEntryDeletion extends DeleteMutation {
   }
 
   override encode(...parts: Parameters<DeleteMutation['encode']>): void {
-    const [w, , , , , , link] = parts
+    const [w, , , , , link] = parts
     const hasPrefix = link.streamVersion >= RECORD_VERSION
     if (hasPrefix) writeBefore(w, 0)
     // The prefix with stamp 0 spares every entry except the version in the condition. Without the prefix, a node

@@ -6,7 +6,7 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import { ignoredArguments, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { WriteCall } from '../calls/write-call.ts'
+import { sendWrite } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
 import { clearAtOtherSites } from '../operations/whole-region.ts'
@@ -27,17 +27,8 @@ export type InvalidationStrategy = (...args: readonly never[]) => unknown
 /** Deletes the entry of `key`, and all entries whose keys begin with `key:`. */
 async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<void> {
   const name = requireNonEmpty(key, "the key: invalidate('cascade', 'user:1')")
-  const { core, region, defaults } = calls
-  const deleteCall = new WriteCall(
-    core,
-    region,
-    name,
-    new DeleteMutation(undefined, defaults),
-    core.deadline(undefined),
-    'delete',
-  )
   await Promise.all([
-    calls.send(deleteCall, undefined),
+    sendWrite(calls, 'delete', name, new DeleteMutation(undefined, calls.defaults), undefined),
     byPattern(calls, [`${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`]),
   ])
 }

@@ -6,12 +6,13 @@
  * the keys of the page in which the cursor was taken.
  */
 
+import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import { integerIn } from '../../kernel/option-checks.ts'
 import type { GroupRecord } from '../../topology/topology.ts'
+import { Flag, Opcode } from '../../wire/operations.ts'
 import { rejectWithCallers, withStackAbove } from '../calls/call-error.ts'
-import { SCAN_BUCKETS, ScanCall, type ScanPage } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { ScanOptions } from '../options/client-options.ts'
@@ -22,6 +23,17 @@ const BATCH_SIZE_DEFAULT = 500
 /** Assumed length of a key in bytes, to convert `batchSize` into a page size. */
 const KEY_BYTES_GUESS = 32
 const CURSOR_FORMAT = /^1:([^:]+):(\d{1,6}):(\d{1,2})$/
+
+/** Buckets per partition. A scan's cursor lies between two buckets. */
+export const SCAN_BUCKETS = 64
+
+/** The keys of one or more whole buckets. */
+export interface ScanPage {
+  /** The next bucket to read; 64 when the partition is finished. */
+  readonly nextBucket: number
+  /** The keys as they are stored, including the client's prefix. */
+  readonly keys: readonly string[]
+}
 
 /** Requests one page. */
 export type FetchPage = (
@@ -68,7 +80,8 @@ export async function allKeys(
 
 /**
  * Returns the function that requests pages.
- * @param thorough if given, pages also list stale entries and keys that are being loaded
+ * @param thorough if given, pages also list stale entries and keys that are being loaded, and nodes need its
+ * protocol version
  */
 export function createPageFetcher(
   calls: RegionCalls,
@@ -78,19 +91,42 @@ export function createPageFetcher(
 ): FetchPage {
   const { core, region } = calls
   const { readKind } = thorough ?? calls
-  const fetchPage: FetchPage = (partition, bucket, bytes, bytesMax) => {
-    const deadline = core.deadline(options)
-    return calls.send(
-      new ScanCall(region, partition, bucket, bytesMax, bytes, readKind, deadline, method, thorough),
+  const flags = (readKind << 2) | (thorough === undefined ? 0 : Flag.stale)
+  const fetchPage: FetchPage = (partition, bucket, pattern, bytesMax) =>
+    calls.request(
+      {
+        operation: method,
+        opcode: Opcode.scan,
+        versionMin: thorough?.versionMin,
+        readKind,
+        region,
+        at: partition,
+        flags,
+        write(w) {
+          w.varint(bucket)
+          w.varint(bytesMax)
+          w.blob(pattern)
+        },
+        read: (r) => readPage(r, bucket),
+      },
       options,
     )
-  }
   // Wait for values that `getOrSet` with `returnEarly` is still storing, because their keys belong in the result. A
   // thorough scan need not wait, since it lists keys that are being loaded.
   const { backgroundStores: stores } = core.order.of(region)
   if (thorough !== undefined || stores.size === 0) return fetchPage
   const storesDone = Promise.all(stores)
   return (...args) => storesDone.then(() => fetchPage(...args))
+}
+
+function readPage(r: ByteReader, firstBucket: number): ScanPage {
+  const nextBucket = r.varint()
+  const count = r.varint()
+  if (nextBucket <= firstBucket || nextBucket > SCAN_BUCKETS || count > r.remaining)
+    throw new CacheError('PROTOCOL_ERROR', 'a scan returned an invalid page')
+  const keys: string[] = []
+  for (let i = 0; i < count; i++) keys.push(r.text())
+  return { nextBucket, keys }
 }
 
 /** The keys that match a pattern. Iterate once, with `for await`. */

@@ -4,16 +4,12 @@
  * processed ("covered"), and which are left to request again.
  */
 
-import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { type Opcode, RECORD_VERSION, writeOperationStart } from '../../wire/operations.ts'
-import { Status } from '../../wire/results.ts'
+import { type Opcode, RECORD_VERSION } from '../../wire/operations.ts'
 import { readCovered, type SearchAnswer, skipIfAllCovered, writeAsked } from '../../wire/searches.ts'
-import { type Deadline, PrimaryCall } from '../calls/call.ts'
-import type { Call, Link } from '../calls/pending.ts'
-import { requireOpcodeSupport } from '../calls/protocol-version.ts'
-import { expectStatus } from '../calls/read-call.ts'
-import type { RegionHandle, Target } from '../calls/target.ts'
+import type { CallDescription } from '../calls/described-call.ts'
+import type { RegionHandle } from '../calls/target.ts'
 
 export interface SearchOperation {
   readonly method: 'invalidateTags' | 'clear' | 'scan' | 'flush'
@@ -57,44 +53,32 @@ export class PartitionList {
 }
 
 /** A request to the primary of the list's first partition, for all listed partitions of which that node is primary. */
-export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
-  readonly isWrite: boolean
-  readonly operation: string
-  readonly #region: RegionHandle
-  readonly #list: PartitionList
-  readonly #search: SearchOperation
-  readonly #timeoutMs: number
-
-  constructor(region: RegionHandle, list: PartitionList, search: SearchOperation, deadline: Deadline) {
-    super(deadline.deadlineMs, undefined)
-    this.operation = search.method
-    this.isWrite = search.method === 'invalidateTags'
-    this.#region = region
-    this.#list = list
-    this.#search = search
-    this.#timeoutMs = deadline.timeoutMs
-  }
-
-  locate(_slot: number, target: Target): void {
-    target.setPartition(this.#region, this.#list.partitions[0] as number)
-  }
-
-  encode(_slot: number, w: ByteWriter, { topology, regionId }: Target, link: Link): void {
-    requireOpcodeSupport(this.#search.opcode, link)
-    writeOperationStart(w, this.#search.opcode, this.#search.flags, this.#timeoutMs)
-    w.varint(regionId)
-    w.raw(this.#list.encode(topology))
-    w.raw(this.#search.rest)
-  }
-
-  result(_slot: number, status: number, r: ByteReader, link: Link): void {
-    expectStatus(status, Status.ok)
-    const { partitions } = this.#list
-    // An invalidation does not need to know where entries were found.
-    const isFullyCovered = this.isWrite && skipIfAllCovered(r, partitions.length)
-    const answer = isFullyCovered ? { found: [], left: [] } : readCovered(r, partitions)
-    const invalidationStamp = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
-    if (!this.settled) this.#search.onStamp?.(invalidationStamp, partitions, answer.left)
-    this.resolve(answer)
+export function describeSearch(
+  region: RegionHandle,
+  list: PartitionList,
+  search: SearchOperation,
+): CallDescription<SearchAnswer> {
+  const { partitions } = list
+  const isInvalidation = search.method === 'invalidateTags'
+  return {
+    operation: search.method,
+    opcode: search.opcode,
+    isWrite: isInvalidation,
+    region,
+    at: partitions[0] as number,
+    address: 'region',
+    flags: search.flags,
+    write(w, { topology }) {
+      w.raw(list.encode(topology))
+      w.raw(search.rest)
+    },
+    read(r, { link, call }) {
+      // An invalidation does not need to know where entries were found.
+      const isFullyCovered = isInvalidation && skipIfAllCovered(r, partitions.length)
+      const answer = isFullyCovered ? { found: [], left: [] } : readCovered(r, partitions)
+      const invalidationStamp = isInvalidation && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
+      if (!call.settled) search.onStamp?.(invalidationStamp, partitions, answer.left)
+      return answer
+    },
   }
 }

@@ -12,7 +12,7 @@ import { Opcode } from '../../wire/operations.ts'
 import type { SearchAnswer } from '../../wire/searches.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { CallOptions } from '../options/client-options.ts'
-import { PartitionList, SearchCall, type SearchOperation } from './search-call.ts'
+import { describeSearch, PartitionList, type SearchOperation } from './search-call.ts'
 
 /**
  * Runs the operation until every partition is covered. Each request gets the whole timeout of the call.
@@ -30,7 +30,7 @@ export async function search(
   const found: number[] = []
   for (let lists = regionPartitionLists(calls); ; ) {
     const requests = lists.map((list): Promise<SearchAnswer> => {
-      const request = calls.send(new SearchCall(region, list, operation, core.deadline(options)), options)
+      const request = calls.request(describeSearch(region, list, operation), options)
       if (onNodeError === undefined) return request
       return request.catch((error: unknown) => {
         onNodeError(toCacheError(error))
@@ -72,7 +72,7 @@ export async function partitionsWithKeys(
   options?: CallOptions,
 ): Promise<number[]> {
   const { router, settings } = calls.core
-  const allPartitions = partitionsOf(calls)
+  const allPartitions = calls.region.partitions(router.topology)
   // A search fails and is retried until the node's protocol version is known. A custom retry policy may forbid those
   // retries, so skip the search.
   if (
@@ -87,13 +87,6 @@ export async function partitionsWithKeys(
     (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ??
     allPartitions
   )
-}
-
-export function partitionsOf({ core, region }: RegionCalls): number[] {
-  const { firstPartition, partitionCount } = region.group(core.router.topology)
-  const partitions: number[] = []
-  for (let i = 0; i < partitionCount; i++) partitions.push(firstPartition + i)
-  return partitions
 }
 
 /**
@@ -125,7 +118,7 @@ function regionPartitionLists(calls: RegionCalls): readonly PartitionList[] {
   const groups = cache.get(topology) ?? new Map<number, readonly PartitionList[]>()
   let lists = groups.get(firstPartition)
   if (lists === undefined) {
-    lists = groupByPrimary(topology, partitionsOf(calls))
+    lists = groupByPrimary(topology, calls.region.partitions(topology))
     cache.set(topology, groups.set(firstPartition, lists))
   }
   return lists

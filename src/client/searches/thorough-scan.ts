@@ -4,10 +4,9 @@
  */
 
 import { DurabilityCode, ReadCode } from '../../wire/operations.ts'
-import { SCAN_BUCKETS } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ScanOptions } from '../options/client-options.ts'
-import { createPageFetcher, encodePattern, type FetchPage, Scan } from './scan.ts'
+import { createPageFetcher, encodePattern, type FetchPage, SCAN_BUCKETS, Scan } from './scan.ts'
 import { partitionsWithKeys } from './search.ts'
 
 /**

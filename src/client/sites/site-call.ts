@@ -3,17 +3,14 @@
  * no operation id, because each is safe to repeat.
  */
 
-import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import type { ByteReader } from '../../kernel/bytes.ts'
 import { isLinked, isSender } from '../../topology/sites.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { type Opcode, ReadCode, writeOperationStart } from '../../wire/operations.ts'
-import { Status } from '../../wire/results.ts'
-import { type Deadline, OneCall } from '../calls/call.ts'
-import type { Call, Link } from '../calls/pending.ts'
-import { requireOpcodeSupport } from '../calls/protocol-version.ts'
-import { expectStatus } from '../calls/read-call.ts'
+import type { Opcode } from '../../wire/operations.ts'
+import type { CallDescription } from '../calls/described-call.ts'
+import type { Link } from '../calls/pending.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import type { RegionHandle, Target } from '../calls/target.ts'
+import type { RegionHandle } from '../calls/target.ts'
 
 export interface SiteOperation<T> {
   readonly opcode: Opcode
@@ -35,45 +32,21 @@ export function sendsToOtherSites({ core, region }: RegionCalls): boolean {
   return isLinked(sites) && isSender(sites, sites.site)
 }
 
-export class SiteCall<T> extends OneCall<T> implements Call {
-  readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind: number = ReadCode.primary
-  readonly operation = 'synchronize'
-  readonly #region: RegionHandle
-  readonly #siteOperation: SiteOperation<T>
-  readonly #timeoutMs: number
-
-  constructor(region: RegionHandle, siteOperation: SiteOperation<T>, deadline: Deadline) {
-    super(deadline.deadlineMs, typeof siteOperation.at === 'object' ? siteOperation.at : undefined)
-    this.#region = region
-    this.#siteOperation = siteOperation
-    this.#timeoutMs = deadline.timeoutMs
-  }
-
-  locate(_slot: number, target: Target): void {
-    const { at } = this.#siteOperation
-    if (typeof at === 'string') {
-      target.setKey(this.#region, at)
-      return
-    }
-    const { firstPartition, partitionCount } = this.#region.group(target.topology)
-    target.setPartition(this.#region, firstPartition + (typeof at === 'number' ? at % partitionCount : 0))
-  }
-
-  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const { opcode, request } = this.#siteOperation
-    requireOpcodeSupport(opcode, link)
-    writeOperationStart(w, opcode, 0, this.#timeoutMs)
-    w.varint(target.regionId)
-    w.varint(target.partitionEpoch)
-    w.varint(target.partition)
-    w.blob(request(target.topology, target.partition, link))
-  }
-
-  result(_slot: number, status: number, r: ByteReader): void {
-    expectStatus(status, Status.ok)
-    this.resolve(this.#siteOperation.answer(r))
+export function describeSiteOperation<T>(
+  region: RegionHandle,
+  { opcode, at, request, answer }: SiteOperation<T>,
+): CallDescription<T> {
+  return {
+    operation: 'synchronize',
+    opcode,
+    link: typeof at === 'object' ? at : undefined,
+    region,
+    at(target) {
+      if (typeof at === 'string') return target.setKey(region, at)
+      const { firstPartition, partitionCount } = region.group(target.topology)
+      target.setPartition(region, firstPartition + (typeof at === 'number' ? at % partitionCount : 0))
+    },
+    write: (w, { topology, partition }, link) => w.blob(request(topology, partition, link)),
+    read: (r) => answer(r),
   }
 }

@@ -8,7 +8,7 @@ import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { integerBetween } from '../../kernel/random.ts'
-import { Codec, Opcode, ReadCode, writeOperationStart } from '../../wire/operations.ts'
+import { Codec, Opcode, ReadCode } from '../../wire/operations.ts'
 import {
   NOTE_PREFIX,
   REASON_PREFIX,
@@ -16,18 +16,15 @@ import {
   type RecordState,
   type SettleMode,
 } from '../../wire/pending.ts'
-import { Status } from '../../wire/results.ts'
-import { type CallServices, PrimaryCall } from '../calls/call.ts'
+import type { CallDescription } from '../calls/described-call.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
 import { encodeTags } from '../calls/mutation.ts'
-import type { Call, Link } from '../calls/pending.ts'
-import { requireOpcodeSupport } from '../calls/protocol-version.ts'
-import { expectStatus, ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import type { RegionHandle, Target } from '../calls/target.ts'
-import { RawValue, RawValueCodec } from '../codecs/raw-value.ts'
-import { type Entry, makeEntry, readEntryHead } from '../operations/entry.ts'
+import type { RegionHandle } from '../calls/target.ts'
+import { RawValue } from '../codecs/raw-value.ts'
+import { makeEntry, readEntryHead } from '../operations/entry.ts'
 import { writeItems } from '../operations/many-keys.ts'
+import { readRawEntry } from '../operations/reads.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from '../searches/search.ts'
 import { type RegionIncarnation, requireSameIncarnation, SettleMutation } from './store-mutations.ts'
@@ -128,9 +125,9 @@ export class PendingRecords {
     cursors.push(...cursors.splice(0, integerBetween(core.random, 0, cursors.length)))
     while (cursors.length > 0) {
       const pages = cursors.splice(0, CONCURRENT_PARTITIONS).map(async ({ partition, hash }) => {
-        const { deadlineMs } = core.deadline(undefined)
-        const call = new PageCall(region, { owner, partition, hash, ...selection }, deadlineMs)
-        const { records, nextHash } = await this.#calls.send(call, undefined)
+        const { records, nextHash } = await this.#calls.request(
+          describePage(region, owner, partition, hash, selection),
+        )
         if (nextHash > 0) cursors.push({ partition, hash: nextHash })
         return records
       })
@@ -142,7 +139,7 @@ export class PendingRecords {
 
   /** The present record of a key, with its value. */
   async read(key: string, options?: CallOptions): Promise<RecordWithValue | undefined> {
-    const entry = await this.readRaw(key, ReadCode.record, options)
+    const entry = await readRawEntry(this.#calls, key, ReadCode.record, options)
     if (entry === undefined) return undefined
     const { version, valueVersion, createdAt, value, tags } = entry
     return {
@@ -154,31 +151,6 @@ export class PendingRecords {
       isDeletion: value.codec === Codec.none,
       ...parseRecordTags(tags),
     }
-  }
-
-  /** Reads an entry without decoding its value. @param readCode a ReadCode */
-  async readRaw(key: string, readCode: number, options?: CallOptions): Promise<Entry<RawValue> | undefined> {
-    const { core, region } = this.#calls
-    const { router, clock, signals } = core
-    const rawServices: CallServices = {
-      router,
-      clock,
-      signals,
-      values: new RawValueCodec(),
-      wallMs: () => core.wallMs(),
-    }
-    const call = new ReadCall(
-      rawServices,
-      region,
-      key,
-      Opcode.getEntry,
-      readCode,
-      0,
-      core.deadline(options),
-      undefined,
-    )
-    // The raw codec makes every value a RawValue.
-    return (await this.#calls.send(call, options)) as Entry<RawValue> | undefined
   }
 
   /** Returns for each record its new version, `false` if it has changed or is gone, or the error. */
@@ -199,71 +171,52 @@ export class PendingRecords {
 }
 
 /** The operation PENDING, which fetches one page of the records of a partition. */
-class PageCall extends PrimaryCall<Page> implements Call {
-  readonly isWrite = false
-  readonly operation = 'flush'
-  readonly #region: RegionHandle
-  readonly #request: Selection & {
-    readonly owner: RegionIncarnation
-    readonly partition: number
-    readonly hash: number
-  }
-
-  constructor(
-    region: RegionHandle,
-    request: Selection & {
-      readonly owner: RegionIncarnation
-      readonly partition: number
-      readonly hash: number
+function describePage(
+  region: RegionHandle,
+  owner: RegionIncarnation,
+  partition: number,
+  hash: number,
+  { states, ageMs }: Selection,
+): CallDescription<Page> {
+  return {
+    operation: 'flush',
+    opcode: Opcode.pending,
+    region,
+    at: partition,
+    write(w, target) {
+      requireSameIncarnation(owner, target)
+      w.varint(hash)
+      w.uint8(stateMaskOf(states))
+      w.varint(ageMs)
     },
-    deadlineMs: number,
-  ) {
-    super(deadlineMs, undefined)
-    this.#region = region
-    this.#request = request
+    read: (r) => readPage(r, region.prefix, owner.clusterId),
   }
+}
 
-  locate(_slot: number, target: Target): void {
-    target.setPartition(this.#region, this.#request.partition)
+function readPage(r: ByteReader, prefix: string, clusterId: string): Page {
+  const [dataLossEpoch, nextHash] = [r.varint(), r.varint()]
+  const records: PendingRecord[] = []
+  for (let recordsLeft = r.varint(); recordsLeft > 0; recordsLeft--) {
+    const key = r.text()
+    const isInline = r.uint8() === 1
+    const head = readEntryHead(r, clusterId)
+    const codec = r.uint8()
+    const start = isInline ? r.skip(r.varint()) : r.at
+    // The records of other prefixes belong to the stores of other clients.
+    if (!key.startsWith(prefix)) continue
+    const { version, valueVersion, createdAt, tags } = makeEntry(head, undefined, 0)
+    records.push({
+      key: key.slice(prefix.length),
+      version,
+      valueVersion,
+      createdAt,
+      isDeletion: codec === Codec.none,
+      value: isInline ? new RawValue(codec, Buffer.from(r.bytes.subarray(start, r.at))) : undefined,
+      ...parseRecordTags(tags),
+      isFromBeforeLoss: version.partitionEpoch < dataLossEpoch,
+    })
   }
-
-  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const { owner, hash, states, ageMs } = this.#request
-    requireOpcodeSupport(Opcode.pending, link)
-    requireSameIncarnation(owner, target)
-    writeOperationStart(w, Opcode.pending, 0, 0)
-    for (const number of [target.regionId, target.partitionEpoch, target.partition, hash]) w.varint(number)
-    w.uint8(stateMaskOf(states))
-    w.varint(ageMs)
-  }
-
-  result(_slot: number, status: number, r: ByteReader): void {
-    expectStatus(status, Status.ok)
-    const { prefix } = this.#region
-    const [dataLossEpoch, nextHash] = [r.varint(), r.varint()]
-    const records: PendingRecord[] = []
-    for (let recordsLeft = r.varint(); recordsLeft > 0; recordsLeft--) {
-      const key = r.text()
-      const isInline = r.uint8() === 1
-      const head = readEntryHead(r, this.#request.owner.clusterId)
-      const codec = r.uint8()
-      const start = isInline ? r.skip(r.varint()) : r.at
-      // The records of other prefixes belong to the stores of other clients.
-      if (!key.startsWith(prefix)) continue
-      const { version, valueVersion, createdAt, tags } = makeEntry(head, undefined, 0)
-      records.push({
-        key: key.slice(prefix.length),
-        version,
-        valueVersion,
-        createdAt,
-        isDeletion: codec === Codec.none,
-        value: isInline ? new RawValue(codec, Buffer.from(r.bytes.subarray(start, r.at))) : undefined,
-        ...parseRecordTags(tags),
-        isFromBeforeLoss: version.partitionEpoch < dataLossEpoch,
-      })
-    }
-    this.resolve({ records, nextHash })
-  }
+  return { records, nextHash }
 }
 
 function truncateReason(reason: string): string {

@@ -3,7 +3,7 @@
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ClientCore } from '../client-core.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
-import { RawValue, RawValueCodec } from '../codecs/raw-value.ts'
+import { RawValue, rawCodec } from '../codecs/raw-value.ts'
 import type { SetMutation } from '../operations/set.ts'
 import { RowFormat } from './row-format.ts'
 
@@ -46,8 +46,4 @@ export function setRawValue(core: ClientCore, mutation: SetMutation, value: RawV
   const codec = core.features.get(rawCodec)
   codec.encode(value)
   mutation.setValue(codec, core.valueBytesMax, core.copies)
-}
-
-function rawCodec(): RawValueCodec {
-  return new RawValueCodec()
 }

@@ -22,7 +22,7 @@ import {
 import { loadFromStore } from '../loading/loading-calls.ts'
 import type { Entry } from '../operations/entry.ts'
 import { keysOf } from '../operations/many-keys.ts'
-import { readChecked } from '../operations/reads.ts'
+import { readChecked, readRawEntry } from '../operations/reads.ts'
 import type { ReadOptions } from '../options/client-options.ts'
 import { inPortions } from './in-portions.ts'
 import type { RecordWithValue } from './pending-records.ts'
@@ -120,7 +120,9 @@ export class StoredReads {
     if (mode === 'behind' && store.link.table !== undefined) {
       // The value is read after its version, so the version is never the newer of the two. A write that is conditional
       // on that version may fail needlessly, but never succeeds wrongly.
-      const partialEntry = await store.records.readRaw(key, ReadCode.primary, options).catch(() => undefined)
+      const partialEntry = await readRawEntry(store.calls, key, ReadCode.primary, options).catch(
+        () => undefined,
+      )
       const wholeRow = partialEntry && (await this.value(key, options))
       if (partialEntry !== undefined)
         return wholeRow === undefined ? undefined : { ...partialEntry, value: wholeRow }

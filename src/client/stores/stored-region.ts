@@ -12,7 +12,7 @@ import { reserveBytes } from '../calls/pending.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
 import type { SetResult } from '../calls/shown-entry.ts'
 import { checkKey, type RegionHandle } from '../calls/target.ts'
-import { WriteCall } from '../calls/write-call.ts'
+import { sendWrite } from '../calls/write-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import { RawValue } from '../codecs/raw-value.ts'
 import { DeleteMutation } from '../operations/delete.ts'
@@ -328,11 +328,12 @@ export class StoredRegion {
   }
 
   #sendSingleRequest(write: Write, route: Route): Promise<WriteOutcome> {
-    if (route === undefined) return this.#send(this.#calls, write, write.cacheDeletion ?? write.mutation)
-    this.#requireValidKey(write.key)
+    const { method, key, mutation, options, cacheDeletion } = write
+    if (route === undefined) return sendWrite(this.#calls, method, key, cacheDeletion ?? mutation, options)
+    this.#requireValidKey(key)
     route.flusher.onWrite(false)
-    write.mutation.onStored = route.flusher.onWrite
-    return this.#send(this.#calls, write, write.mutation)
+    mutation.onStored = route.flusher.onWrite
+    return sendWrite(this.#calls, method, key, mutation, options)
   }
 
   /**
@@ -371,7 +372,7 @@ export class StoredRegion {
         value = encodeRow(calls, key, await decodeRow(calls, key, value), options?.encryption)
       }
       if (route.mode === 'behind') return await this.#writeToTable(write, value, route.flusher)
-      const send = (): Promise<WriteOutcome> => this.#send(this.#calls, write, mutation)
+      const send = (): Promise<WriteOutcome> => sendWrite(this.#calls, method, key, mutation, options)
       return await writeThrough(this.#store, {
         ...write,
         value,
@@ -388,7 +389,7 @@ export class StoredRegion {
 
   async #writeToTable(write: Write, value: RawValue | undefined, flusher: Flusher): Promise<WriteOutcome> {
     const { core, defaults } = this.#calls
-    const { key, members, options } = write
+    const { method, key, members, options } = write
     if (value !== undefined && this.#store.link.table?.layout?.createsRows === false)
       await this.#requireRow(key, options)
     flusher.onWrite(false)
@@ -399,7 +400,7 @@ export class StoredRegion {
       const mutation = new StoreMutation(valueToSend === undefined, options, defaults, amendment)
       mutation.onStored = flusher.onWrite
       if (valueToSend !== undefined) setRawValue(core, mutation, valueToSend)
-      return this.#send(this.#wholeRowCalls, write, mutation).catch(async (error: unknown) => {
+      return sendWrite(this.#wholeRowCalls, method, key, mutation, options).catch(async (error: unknown) => {
         if (options?.when === undefined || toCacheError(error).code !== 'SERIALIZATION') throw error
         // The condition failed, and the current value is a pending partial row. A read completes it from the table.
         return { ok: false, current: await this.reads.entry(key, callOptionsOf(options)) }
@@ -425,15 +426,6 @@ export class StoredRegion {
     throw invalidArgument(
       `there is no row ${quoteKey(key)}, and only the database gives out the keys of this table: insert the row with SQL`,
     )
-  }
-
-  #send(
-    calls: RegionCalls,
-    { method, key, options }: Pick<Write, 'method' | 'key' | 'options'>,
-    mutation: StoreMutation | DeleteMutation,
-  ): Promise<WriteOutcome> {
-    const { core, region } = calls
-    return calls.send(new WriteCall(core, region, key, mutation, core.deadline(options), method), options)
   }
 
   #withErrorContext<T>(method: string, key: string, result: Promise<T>): Promise<T> {

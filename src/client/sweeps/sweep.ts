@@ -9,14 +9,13 @@
 import { ByteReader } from '../../kernel/bytes.ts'
 import { Codec, Flag, Opcode, RATE_LIMIT_MAGIC, ReadCode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import type { CallServices } from '../calls/call.ts'
 import type { Mutation } from '../calls/mutation.ts'
-import { ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { WriteCall } from '../calls/write-call.ts'
-import { type RawValue, RawValueCodec } from '../codecs/raw-value.ts'
+import { sendWrite } from '../calls/write-call.ts'
+import type { RawValue } from '../codecs/raw-value.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import type { Entry } from '../operations/entry.ts'
+import { readRawEntry } from '../operations/reads.ts'
 import { SetMutation } from '../operations/set.ts'
 import type { WriteOptions } from '../options/client-options.ts'
 import { allAnswers } from '../searches/search.ts'
@@ -29,16 +28,11 @@ export class Sweep {
   readonly #calls: RegionCalls
   readonly #method: string
   readonly #options: WriteOptions | undefined
-  /** Reads values as they are stored. */
-  readonly #rawServices: CallServices
 
   constructor(calls: RegionCalls, method: string, options: WriteOptions | undefined) {
-    const { core } = calls
-    const { router, clock, signals } = core
     this.#calls = calls
     this.#method = method
     this.#options = options
-    this.#rawServices = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
   }
 
   /**
@@ -51,7 +45,8 @@ export class Sweep {
     modify: (entry: StoredEntry) => Promise<Outcome | 'raced'>,
   ): Promise<Outcome | 'raced' | 'gone'> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const entry = await this.#read(key)
+      // Require a majority, because with `allowStale` alone an isolated node would answer.
+      const entry = await readRawEntry(this.#calls, key, ReadCode.majority, this.#options, Flag.allowStale)
       const outcome = entry === undefined ? 'gone' : await modify(entry)
       if (outcome !== 'raced') return outcome
     }
@@ -76,28 +71,8 @@ export class Sweep {
     return this.#write(key, mutation)
   }
 
-  #read(key: string): Promise<StoredEntry | undefined> {
-    const { core, region } = this.#calls
-    const deadline = core.deadline(this.#options)
-    // Require a majority, because with `allowStale` alone an isolated node would answer.
-    const readKind = ReadCode.majority
-    const call = new ReadCall(
-      this.#rawServices,
-      region,
-      key,
-      Opcode.getEntry,
-      readKind,
-      Flag.allowStale,
-      deadline,
-      undefined,
-    )
-    return this.#calls.send(call, this.#options) as Promise<StoredEntry | undefined>
-  }
-
   #write(key: string, mutation: Mutation): Promise<boolean> {
-    const { core, region } = this.#calls
-    const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), this.#method)
-    return this.#calls.send(call, this.#options) as Promise<boolean>
+    return sendWrite(this.#calls, this.#method, key, mutation, this.#options) as Promise<boolean>
   }
 }
 

@@ -17,7 +17,7 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from '../searches/search.ts'
 import type { SearchOperation } from '../searches/search-call.ts'
-import { SiteCall } from '../sites/site-call.ts'
+import { describeSiteOperation } from '../sites/site-call.ts'
 
 /**
  * Announces the invalidation to the other sites, and then carries it out in this site.
@@ -36,10 +36,7 @@ export async function announceAndInvalidate(
   const announceOperation = { opcode: Opcode.announce, at: 0, request, answer: readAnswer(ANNOUNCEMENT) }
   let announcement: Announcement
   try {
-    announcement = await calls.send(
-      new SiteCall(calls.region, announceOperation, calls.core.deadline(options)),
-      options,
-    )
+    announcement = await calls.request(describeSiteOperation(calls.region, announceOperation), options)
   } catch (error) {
     if (toCacheError(error).code === 'UNSUPPORTED') return false
     throw error

@@ -7,13 +7,12 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
 import { checkTag, listOfTags } from '../calls/mutation.ts'
-import { InvalidateCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { forEachPartitionPaced, type Pacing } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
 import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
-import { partitionsOf, search } from '../searches/search.ts'
+import { search } from '../searches/search.ts'
 import { sendsToOtherSites } from '../sites/site-call.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
 import { InvalidationStamps } from './given-stamps.ts'
@@ -126,10 +125,7 @@ async function sendNow(
   for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
     if (sendsToOtherSites(calls) && (await announceAndInvalidate(calls, portion, staleMs, options, onStamp)))
       continue
-    const w = new ByteWriter(64)
-    w.varint(staleMs)
-    writeTags(w, portion)
-    const found = await search(calls, { ...operation, rest: w.toBytes() }, options)
+    const found = await search(calls, { ...operation, rest: encodeInvalidation(portion, staleMs) }, options)
     if (found !== undefined) continue
     onStamp(0, [], [])
     await sendToEachPartition(calls, portion, staleMs, options)
@@ -147,13 +143,24 @@ async function sendToEachPartition(
   staleMs: number,
   options: CallOptions | undefined,
 ): Promise<void> {
-  const { core, region } = calls
   for (const portion of portionsOf(tags, TAGS_MAX)) {
-    const w = new ByteWriter(64)
-    writeTags(w, portion)
-    const encoded = w.toBytes()
-    await forEachPartitionPaced(calls, partitionsOf(calls), FALLBACK_PACING, (partition) =>
-      calls.send(new InvalidateCall(region, partition, encoded, staleMs, core.deadline(options)), options),
+    const fields = encodeInvalidation(portion, staleMs)
+    const partitions = calls.region.partitions(calls.core.router.topology)
+    await forEachPartitionPaced(calls, partitions, FALLBACK_PACING, (partition) =>
+      calls.request(
+        {
+          operation: 'invalidateTags',
+          opcode: Opcode.invalidate,
+          isWrite: true,
+          hasOperationId: true,
+          region: calls.region,
+          at: partition,
+          flags: Flag.tags,
+          write: (w) => w.raw(fields),
+          read: () => {},
+        },
+        options,
+      ),
     )
   }
 }
@@ -166,9 +173,13 @@ function* portionsOf(tags: readonly string[], countMax: number): Generator<reado
   }
 }
 
-function writeTags(w: ByteWriter, tags: readonly string[]): void {
+/** Encodes the fields with which INVALIDATE and INVALIDATE_TAGS end. */
+function encodeInvalidation(tags: readonly string[], staleMs: number): Uint8Array {
+  const w = new ByteWriter(64)
+  w.varint(staleMs)
   w.varint(tags.length)
   for (const tag of tags) w.text(tag)
+  return w.toBytes()
 }
 
 /** The longest time for which invalidated entries stay available as stale entries. With 0 they are removed at once. */

@@ -1,14 +1,10 @@
 /** The operation WATCH, which asks a node for the changes after given positions in the logs of its partitions. */
 
-import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { NameKind, Opcode, writeOperationStart } from '../../wire/operations.ts'
-import { Status } from '../../wire/results.ts'
+import type { ByteReader } from '../../kernel/bytes.ts'
+import { NameKind, Opcode } from '../../wire/operations.ts'
 import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
-import { type Deadline, PrimaryCall } from '../calls/call.ts'
-import type { Call, Link } from '../calls/pending.ts'
-import { requireOpcodeSupport } from '../calls/protocol-version.ts'
-import { expectStatus } from '../calls/read-call.ts'
-import type { RegionHandle, Target } from '../calls/target.ts'
+import type { CallDescription } from '../calls/described-call.ts'
+import type { RegionHandle } from '../calls/target.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 
@@ -50,108 +46,75 @@ interface DecodedValue {
   isUnreadable: boolean
 }
 
-export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
-  readonly isWrite = false
-  readonly operation = 'watch'
-  readonly #keyOrPattern: WatchedName
-  readonly #positions: readonly LogPosition[]
-  readonly #waitMs: number
-  readonly #values: ValueCodec
+/** What the values of one answer are decoded with. */
+interface Decoding {
+  readonly values: ValueCodec
+  readonly region: RegionHandle
   /** One promise for each value that cannot be decoded until its encryption key has been fetched. */
-  readonly #pendingDecodes: Promise<void>[] = []
+  readonly pendingDecodes: Promise<unknown>[]
+}
 
-  constructor(
-    keyOrPattern: WatchedName,
-    positions: readonly LogPosition[],
-    waitMs: number,
-    values: ValueCodec,
-    deadline: Deadline,
-  ) {
-    super(deadline.deadlineMs, undefined)
-    this.#keyOrPattern = keyOrPattern
-    this.#positions = positions
-    this.#waitMs = waitMs
-    this.#values = values
+export function describeWatch(
+  { region, key, name }: WatchedName,
+  positions: readonly LogPosition[],
+  waitMs: number,
+  values: ValueCodec,
+): CallDescription<readonly Section[]> {
+  return {
+    operation: 'watch',
+    opcode: Opcode.watch,
+    region,
+    at: positions[0]?.partition ?? 0,
+    write(w) {
+      w.varint(waitMs)
+      w.uint8(key === undefined ? NameKind.pattern : NameKind.channel)
+      w.blob(name)
+      w.varint(positions.length)
+      for (const position of positions) writePosition(w, position)
+    },
+    read(r) {
+      const decoding: Decoding = { values, region: region.unprefixed, pendingDecodes: [] }
+      const sections = Array.from({ length: r.varint() }, () => readSection(r, decoding))
+      const { pendingDecodes } = decoding
+      return pendingDecodes.length === 0 ? sections : Promise.all(pendingDecodes).then(() => sections)
+    },
   }
+}
 
-  locate(_slot: number, target: Target): void {
-    target.setPartition(this.#keyOrPattern.region, this.#positions[0]?.partition ?? 0)
+function readSection(r: ByteReader, decoding: Decoding): Section {
+  const partition = r.varint()
+  const state = r.uint8()
+  const changes: ReportedChange[] = []
+  for (let kind = r.uint8(); kind !== ChangeKind.end; kind = r.uint8()) {
+    const at = { partition, epoch: r.varint(), next: r.varint(), record: 0 }
+    const key = r.text()
+    const value =
+      kind === ChangeKind.set
+        ? readValue(r, key, decoding)
+        : { value: undefined, valueBytes: 0, isUnreadable: false }
+    changes.push(Object.assign(value, { kind, key, at }))
   }
+  return { state, changes, end: { partition, epoch: r.varint(), next: r.varint(), record: r.varint() } }
+}
 
-  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    requireOpcodeSupport(Opcode.watch, link)
-    writeOperationStart(w, Opcode.watch, 0, 0)
-    w.varint(target.regionId)
-    w.varint(target.partitionEpoch)
-    w.varint(target.partition)
-    w.varint(this.#waitMs)
-    w.uint8(this.#keyOrPattern.key === undefined ? NameKind.pattern : NameKind.channel)
-    w.blob(this.#keyOrPattern.name)
-    w.varint(this.#positions.length)
-    for (const position of this.#positions) writePosition(w, position)
-  }
-
-  result(_slot: number, status: number, r: ByteReader): void {
-    expectStatus(status, Status.ok)
-    this.#pendingDecodes.length = 0
-    const sections = Array.from({ length: r.varint() }, () => this.#readSection(r))
-    if (this.#pendingDecodes.length === 0) this.resolve(sections)
-    else void Promise.all(this.#pendingDecodes).then(() => this.resolve(sections))
-  }
-
-  #readSection(r: ByteReader): Section {
-    const partition = r.varint()
-    const state = r.uint8()
-    const changes: ReportedChange[] = []
-    for (let kind = r.uint8(); kind !== ChangeKind.end; kind = r.uint8()) {
-      const at = { partition, epoch: r.varint(), next: r.varint(), record: 0 }
-      const key = r.text()
-      const value =
-        kind === ChangeKind.set
-          ? this.#readValue(r, key)
-          : { value: undefined, valueBytes: 0, isUnreadable: false }
-      changes.push(Object.assign(value, { kind, key, at }))
+function readValue(r: ByteReader, key: string, { values, region, pendingDecodes }: Decoding): DecodedValue {
+  const codec = r.uint8()
+  const length = r.varint()
+  const start = r.skip(length)
+  const decode = (bytes: Uint8Array, from: number): DecodedValue => ({
+    value: values.decode(codec, bytes, from, from + length, false, region, key),
+    valueBytes: rawBytesOf(values.plainOf(codec, bytes, from, from + length)),
+    isUnreadable: false,
+  })
+  try {
+    return decode(r.bytes, start)
+  } catch (error) {
+    const unreadable: DecodedValue = { value: undefined, valueBytes: 0, isUnreadable: true }
+    if (error instanceof KeyFetchNeeded) {
+      const bytesCopy = new Uint8Array(r.bytes.subarray(start, start + length))
+      const decoded = error.fetchKey().then(() => Object.assign(unreadable, decode(bytesCopy, 0)))
+      pendingDecodes.push(decoded.catch(() => {}))
     }
-    return { state, changes, end: { partition, epoch: r.varint(), next: r.varint(), record: r.varint() } }
-  }
-
-  #readValue(r: ByteReader, key: string): DecodedValue {
-    const codec = r.uint8()
-    const bytes = r.varint()
-    const start = r.skip(bytes)
-    try {
-      return this.#decode(codec, r.bytes, start, start + bytes, key)
-    } catch (error) {
-      const unreadable: DecodedValue = { value: undefined, valueBytes: 0, isUnreadable: true }
-      if (error instanceof KeyFetchNeeded) {
-        const bytesCopy = new Uint8Array(r.bytes.subarray(start, start + bytes))
-        const decode = (): void =>
-          void Object.assign(unreadable, this.#decode(codec, bytesCopy, 0, bytes, key))
-        this.#pendingDecodes.push(
-          error
-            .fetchKey()
-            .then(decode)
-            .catch(() => {}),
-        )
-      }
-      return unreadable
-    }
-  }
-
-  #decode(codec: number, bytes: Uint8Array, start: number, end: number, key: string): DecodedValue {
-    const value = this.#values.decode(
-      codec,
-      bytes,
-      start,
-      end,
-      false,
-      this.#keyOrPattern.region.unprefixed,
-      key,
-    )
-    return {
-      value,
-      valueBytes: rawBytesOf(this.#values.plainOf(codec, bytes, start, end)),
-      isUnreadable: false,
-    }
+    return unreadable
   }
 }

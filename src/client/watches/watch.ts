@@ -10,15 +10,17 @@
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import type { Random } from '../../kernel/random.ts'
-import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
-import type { CallServices, Deadline } from '../calls/call.ts'
-import type { Link } from '../calls/pending.ts'
+import type { Deadline } from '../calls/call.ts'
+import { submitCall } from '../calls/call.ts'
+import { DescribedCall } from '../calls/described-call.ts'
+import type { ClientCore } from '../client-core.ts'
+import { groupBy } from '../group-by.ts'
 import { type CursorScope, encodeCursor } from './cursor.ts'
 import { PositionHistory, type PositionSnapshot } from './trail.ts'
-import { type Section, WatchCall, type WatchedName } from './watch-call.ts'
+import { describeWatch, type Section, type WatchedName } from './watch-call.ts'
 
 /** The keys that match a glob pattern (`* ? [abc] \`). */
 export interface KeyPattern {
@@ -57,13 +59,6 @@ const UNREAD_BYTES_MAX = 16 * 1024 * 1024
 const LONG_POLL_MS = 1000
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
-export interface WatchServices extends CallServices {
-  readonly scheduler: Scheduler
-  readonly random: Random
-  /** The time limit of calls without a timeout of their own. */
-  deadline(options: undefined): Deadline
-}
-
 /** The log positions for a watch that starts now, and the cluster and region to which they belong. */
 export interface WatchStart {
   readonly scope: CursorScope
@@ -80,7 +75,7 @@ type Reader = (result: IteratorResult<Change, undefined>) => void
 
 export class OpenWatch implements Watch {
   readonly #keyOrPattern: WatchedName
-  readonly #services: WatchServices
+  readonly #core: ClientCore
   /** Returns where a watch would start under the current topology. @throws CacheError UNKNOWN_REGION */
   readonly #currentStart: () => WatchStart
   #scope: CursorScope
@@ -108,12 +103,12 @@ export class OpenWatch implements Watch {
   /** @param from the positions of an earlier watch. A partition that has none reports a `missed` change. */
   constructor(
     keyOrPattern: WatchedName,
-    services: WatchServices,
+    core: ClientCore,
     start: () => WatchStart,
     from: ReadonlyMap<number, LogPosition> | undefined,
   ) {
     this.#keyOrPattern = keyOrPattern
-    this.#services = services
+    this.#core = core
     this.#currentStart = start
     const { scope, positions } = start()
     this.#scope = scope
@@ -137,7 +132,7 @@ export class OpenWatch implements Watch {
   }
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
-  async begin(deadline: Deadline, onCall: (call: WatchCall) => void): Promise<void> {
+  async begin(deadline: Deadline, signal: AbortSignal | undefined): Promise<void> {
     // Record the starting positions, so that the cursor is valid even if the watch is closed before any change.
     for (const position of this.#idlePositions.values()) if (position.next > 0) this.#history.step(position)
     this.#readPositions = this.#history.snapshot()
@@ -145,7 +140,7 @@ export class OpenWatch implements Watch {
     while (remainingPartitions.size > 0 && !this.#closed) {
       const groups = this.#groupByPrimary([...remainingPartitions])
       const answers = await Promise.all(
-        groups.map((group) => this.#requestChanges(group, 0, deadline, onCall)),
+        groups.map((group) => this.#requestChanges(group, 0, deadline, signal)),
       )
       const sections = answers.flat()
       for (const section of sections) this.#applySection(section)
@@ -219,14 +214,14 @@ export class OpenWatch implements Watch {
   }
 
   async #poll(group: readonly LogPosition[]): Promise<void> {
-    const { clock, router } = this.#services
+    const { clock, router } = this.#core
     const scope = this.#scope
     for (const { partition } of group) this.#idlePositions.delete(partition)
     const begunMs = clock.nowMs()
     let toRetry: number[] = []
     let pauseMs = 0
     try {
-      const sections = await this.#requestChanges(group, LONG_POLL_MS, this.#services.deadline(undefined))
+      const sections = await this.#requestChanges(group, LONG_POLL_MS, this.#core.deadline(undefined))
       // If the cluster was recreated, the answer is discarded, because the request held positions in the old cluster's
       // logs.
       if (router.topology.clusterId !== scope.clusterId) this.#restartIfRecreated()
@@ -248,7 +243,7 @@ export class OpenWatch implements Watch {
         this.onPermissionDenied(failure)
       }
       toRetry = group.map(({ partition }) => partition)
-      pauseMs = backoffMs(RETRY, this.#consecutiveFailures++, this.#services.random)
+      pauseMs = backoffMs(RETRY, this.#consecutiveFailures++, this.#core.random)
     }
     if (pauseMs > 0) await this.#sleep(pauseMs)
     if (scope === this.#scope)
@@ -260,30 +255,20 @@ export class OpenWatch implements Watch {
   #requestChanges(
     group: readonly LogPosition[],
     waitMs: number,
-    { deadlineMs, timeoutMs }: Deadline,
-    onCall?: (call: WatchCall) => void,
+    { deadlineMs }: Deadline,
+    signal?: AbortSignal,
   ): Promise<readonly Section[]> {
-    const { router, values, clock } = this.#services
+    const { values, clock } = this.#core
     // The node waits for at most half of the remaining time, so that an empty answer arrives before the deadline.
     const waitMsMax = Math.max(0, Math.min(waitMs, Math.floor((deadlineMs - clock.nowMs()) / 2)))
-    const call = new WatchCall(this.#keyOrPattern, group, waitMsMax, values, { deadlineMs, timeoutMs })
-    onCall?.(call)
-    if (!call.settled) router.submit(call, 0)
-    return call.promise
+    const description = describeWatch(this.#keyOrPattern, group, waitMsMax, values)
+    return submitCall(this.#core, new DescribedCall({ deadlineMs, timeoutMs: 0 }, description), signal)
   }
 
   /** Groups the positions of these partitions by their primary. */
   #groupByPrimary(partitions: readonly number[]): LogPosition[][] {
-    const groups = new Map<Link | undefined, LogPosition[]>()
-    for (const partition of partitions) {
-      const position = this.#idlePositions.get(partition)
-      if (position === undefined) continue
-      const primary = this.#services.router.primaryOf(partition)
-      const group = groups.get(primary)
-      if (group === undefined) groups.set(primary, [position])
-      else group.push(position)
-    }
-    return [...groups.values()]
+    const positions = partitions.flatMap((partition) => this.#idlePositions.get(partition) ?? [])
+    return [...groupBy(positions, ({ partition }) => this.#core.router.primaryOf(partition)).values()]
   }
 
   #applySection({ state, changes, end }: Section): void {
@@ -327,7 +312,7 @@ export class OpenWatch implements Watch {
   #sleep(ms: number): Promise<void> {
     if (this.#closed) return Promise.resolve()
     return new Promise((resolve) => {
-      const timer = this.#services.scheduler.after(ms, () => {
+      const timer = this.#core.scheduler.after(ms, () => {
         this.#timers.delete(timer)
         resolve()
       })

@@ -2,7 +2,6 @@
 
 import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
-import { watchSignal } from '../calls/call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import type { Router } from '../connection/router.ts'
@@ -44,9 +43,7 @@ export function watch<T>(
       const { watches } = core.features.get(openWatches)
       watches.add(newWatch)
       try {
-        await newWatch.begin(deadline, (call) => {
-          if (signal !== undefined) watchSignal(call, signal, core)
-        })
+        await newWatch.begin(deadline, signal)
         throwIfAborted(signal)
         if (newWatch.closed) throw new CacheError('CLOSED', 'the client was closed')
       } catch (error) {
@@ -84,11 +81,8 @@ function targetOf(router: Router, region: RegionHandle, key: string): Target {
 function startOf(router: Router, { region, key }: WatchedName): WatchStart {
   const { topology } = router
   const { regionId } = region.record(topology)
-  const { firstPartition, partitionCount } = region.group(topology)
   const partitions =
-    key === undefined
-      ? Array.from({ length: partitionCount }, (_, i) => firstPartition + i)
-      : [targetOf(router, region, key).partition]
+    key === undefined ? region.partitions(topology) : [targetOf(router, region, key).partition]
   return {
     scope: { clusterId: topology.clusterId, regionId },
     positions: partitions.map((partition) => ({ partition, epoch: 0, next: 0, record: 0 })),

@@ -8,6 +8,7 @@
  */
 
 import type { Cache } from '../../client/cache.ts'
+import { groupBy } from '../../client/group-by.ts'
 import { quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { backoffMs } from '../../kernel/timing/backoff.ts'
@@ -197,15 +198,6 @@ export class Executor {
       return false
     })
   }
-}
-
-export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K, T[]> {
-  const groups = new Map<K, T[]>()
-  for (const item of items) {
-    const key = keyOf(item)
-    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item])
-  }
-  return groups
 }
 
 function runsOf(jobs: readonly Job[]): Run[] {

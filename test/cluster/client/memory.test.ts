@@ -13,7 +13,7 @@ import { RawValue, RawValueCodec } from '../../../src/client/codecs/raw-value.ts
 import { ValueCodec } from '../../../src/client/codecs/value-codec.ts'
 import { Reachability, type ReachabilityOptions } from '../../../src/client/connection/reachability.ts'
 import { Breaker } from '../../../src/client/loading/breaker.ts'
-import { KeyMap } from '../../../src/client/loading/load-services.ts'
+import { KeyMap } from '../../../src/client/loading/load-tables.ts'
 import { Publisher, type PublisherServices } from '../../../src/client/messages/publisher.ts'
 import { BUFFERED_MAX, Inbox } from '../../../src/client/messages/subscription.ts'
 import { NearCache } from '../../../src/client/near-caches/near-cache.ts'

@@ -6,9 +6,9 @@
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
+import { DescribedCall } from '../../../src/client/calls/described-call.ts'
 import { PORTION_MAX } from '../../../src/client/calls/portions.ts'
 import { PendingWrite } from '../../../src/client/order/pending-writes.ts'
-import { SearchCall } from '../../../src/client/searches/search-call.ts'
 import { Glob } from '../../../src/kernel/glob/glob.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import { GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
@@ -87,9 +87,9 @@ describe('when an invalidation overtakes an earlier write of the same client', (
   it('aborting the invalidation just as it completes causes no unhandled rejection', async () => {
     const { cache, run } = await start({}, { nodes: 1 })
     const abort = new AbortController()
-    const { result } = SearchCall.prototype
-    const answered = vi.spyOn(SearchCall.prototype, 'result').mockImplementation(function (
-      this: SearchCall,
+    const { result } = DescribedCall.prototype
+    const answered = vi.spyOn(DescribedCall.prototype, 'result').mockImplementation(function (
+      this: DescribedCall<unknown>,
       ...parts
     ) {
       result.apply(this, parts)

@@ -74,13 +74,15 @@ export const SLOW_FILES: readonly string[] = [
     `admin/export/export-import client/many-keys client/memory client/own-process client/stores/rejected-rows
     client/stores/tables client/stores/write-behind repository/guide integrations/next integrations/next-build proxy/embedded
     replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites
-    client/direct-reads-of-members client/get-or-set client/invalidation client/messages client/stores/methods
+    client/direct-reads-of-members client/loading/get-or-set client/tags/invalidation
+    client/messages/messages client/stores/methods
     client/list-order client/wrong-arguments client/setup-arguments client/argument-mistakes
     client/stores/write-through integrations/unstorage integrations/wrong-arguments
     integrations/alike integrations/session-stores.property client/counting
     proxy/argument-budget proxy/conflicts proxy/hash-reads proxy/rename
     proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm
-    client/entry client/connect client/tracing client/client-metrics client/get-or-set.property client/stores/read-through
+    client/entry client/connect client/tracing client/client-metrics client/loading/get-or-set.property
+    client/stores/read-through
     integrations/keyv node/roles node/hostile-peer-frames node/dashboard replication/sets.simulated`,
   ),
 ]

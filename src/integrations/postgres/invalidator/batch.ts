@@ -9,6 +9,7 @@
 
 import type { Cache } from '../../../client/cache.ts'
 import type { CacheClient } from '../../../client/cache-client.ts'
+import { groupBy } from '../../../client/group-by.ts'
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../../kernel/errors.ts'
 import type { Outbox, OutboxRow } from './outbox.ts'
 
@@ -52,10 +53,7 @@ export async function applyOutboxRows(
   rows: readonly OutboxRow[],
   isRetry: boolean,
 ): Promise<void> {
-  const byRegion = new Map<string, OutboxRow[]>()
-  for (const row of rows) {
-    if (byRegion.get(row.region)?.push(row) === undefined) byRegion.set(row.region, [row])
-  }
+  const byRegion = groupBy(rows, ({ region }) => region)
   const done: OutboxRow[] = []
   const ends = await Promise.allSettled(
     [...byRegion].map(async ([region, own]) => {
