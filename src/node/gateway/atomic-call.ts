@@ -3,7 +3,7 @@
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Atomic } from '../../client/operations/atomic.ts'
-import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
+import type { RateLimitResult } from '../../client/rate-limits/rate-limit.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type * as api from '../../wire/services/cache-service.ts'

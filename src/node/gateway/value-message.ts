@@ -5,7 +5,7 @@
 
 import { decompress, readRawBytes } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
-import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
+import type { RateLimitResult } from '../../client/rate-limits/rate-limit.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
