@@ -26,10 +26,19 @@
 import { crc32 } from 'node:zlib'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
+import {
+  isCount,
+  isListOf,
+  isNumber,
+  isOptional,
+  isRecordOf,
+  isText,
+  isTexts,
+  parseJson,
+} from '../kernel/shapes.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import { type BackupCallOptions, type BackupStore, readWhole } from '../snapshot/backup-store.ts'
-import { isCount, isListOf, isNumber, isRecordOf, isText, parseDescription } from '../snapshot/described.ts'
-import { isSummary, type PartitionSummary } from '../snapshot/manifest.ts'
+import { hasFormat, isSummary, type PartitionSummary } from '../snapshot/manifest.ts'
 import type { SecurityRecord } from '../topology/security-record.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
@@ -203,7 +212,7 @@ async function readDescribed<T extends Described>(
   const crc = crc32(bytes.subarray(CRC_LINE_BYTES))
   if (bytes.length <= CRC_LINE_BYTES || bytes.toString('latin1', 0, CRC_LINE_BYTES) !== `${crcText(crc)}\n`)
     throw damagedObject(store, object, 'its checksum is wrong')
-  const value = parseDescription(bytes.toString('utf8', CRC_LINE_BYTES))
+  const value = parseJson(bytes.toString('utf8', CRC_LINE_BYTES), hasFormat)
   if (value === undefined) throw damagedObject(store, object, 'it is not a valid manifest')
   if (value.format > FORMAT || value.format < FORMAT_MIN) {
     const advice = value.format > FORMAT ? 'use a newer release of ringcache' : 'use an older release'
@@ -217,7 +226,7 @@ async function readDescribed<T extends Described>(
   return { value: value as T, crc }
 }
 
-const isOffsets = (value: unknown): boolean => isListOf(isCount)(value) && (value as number[]).length === 4
+const isOffsets = (value: unknown): value is number[] => isListOf(isCount)(value) && value.length === 4
 const isPartition = isRecordOf({ summary: isSummary, offsets: isOffsets })
 const isPart = isRecordOf({ name: isText, bytes: isCount, crc: isCount, partitions: isListOf(isCount) })
 const COMMON = { name: isText, clusterId: isText, startedMs: isNumber }
@@ -228,7 +237,6 @@ const isPartRecord = isRecordOf({
   partitions: isListOf(isPartition),
 })
 const isBeginning = isRecordOf({ ...COMMON, epoch: isCount, partitionEpochs: isListOf(isCount) })
-const isTexts = isListOf(isText)
 const isSecurity = isRecordOf({
   rules: isListOf(
     isRecordOf({
@@ -243,7 +251,7 @@ const isSecurity = isRecordOf({
 })
 const isManifest = isRecordOf({
   ...COMMON,
-  security: (value) => value === undefined || isSecurity(value),
+  security: isOptional(isSecurity),
   finishedMs: isNumber,
   partitions: isCount,
   regions: isListOf(isRecordOf({ regionId: isCount, name: isText })),

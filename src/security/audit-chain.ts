@@ -5,6 +5,7 @@
  */
 
 import { createHash } from 'node:crypto'
+import { isInteger, isRecordWith, isText, parseJson } from '../kernel/shapes.ts'
 import { boundedDetails, type PlainData } from '../kernel/text/bounded-details.ts'
 import { escapeControlCharacters, shortened } from '../kernel/text/one-line.ts'
 import type { AuditEntry } from './audit.ts'
@@ -82,19 +83,14 @@ export function hashOf(line: string | Uint8Array): string {
 
 /** Parses a line of the audit log. Returns undefined if the line is not a valid entry. */
 export function parseLine(line: string): AuditRecord | undefined {
-  try {
-    const found: unknown = JSON.parse(line)
-    return isRecord(found) ? found : undefined
-  } catch {
-    return undefined
-  }
+  return parseJson(line, isRecord)
 }
 
-function isRecord(value: unknown): value is AuditRecord {
-  if (typeof value !== 'object' || value === null) return false
-  const { sequence, ...texts } = value as Record<string, unknown>
-  return (
-    Number.isSafeInteger(sequence) &&
-    ['time', 'node', 'action', 'outcome', 'previous'].every((name) => typeof texts[name] === 'string')
-  )
-}
+const isRecord = isRecordWith<AuditRecord>({
+  sequence: isInteger,
+  time: isText,
+  node: isText,
+  action: isText,
+  outcome: isText,
+  previous: isText,
+})

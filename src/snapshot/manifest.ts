@@ -17,9 +17,19 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
+import {
+  type Check,
+  isCount,
+  isListOf,
+  isNullable,
+  isNumber,
+  isRecordOf,
+  isText,
+  isTexts,
+  parseJson,
+} from '../kernel/shapes.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
-import { isCount, isListOf, isNumber, isOptional, isRecordOf, isText, parseDescription } from './described.ts'
 
 export const FORMAT = 6
 /**
@@ -143,9 +153,11 @@ export function encodeJson(value: SnapshotManifest | PartitionSummary): Uint8Arr
 
 /** Validates a region in a manifest. Only the fields that every snapshot format has are checked. */
 const isRegion = isRecordOf({ regionId: isCount, name: isText })
+/** Checks the field that the metadata of snapshots and backups has in every format. */
+export const hasFormat: Check<{ readonly format: number }> = isRecordOf({ format: isCount })
 const isManifest = isRecordOf({
   id: isText,
-  base: isOptional(isText),
+  base: isNullable(isText),
   chain: isCount,
   clusterId: isText,
   startedMs: isNumber,
@@ -155,12 +167,12 @@ const isManifest = isRecordOf({
   regions: isListOf(isRegion),
   entries: isCount,
   crc: isCount,
-  markRecords: isOptional(isCount),
+  markRecords: isNullable(isCount),
 })
 
 /** Parses and validates a manifest. @throws CacheError DATA_LOSS, VERSION_MISMATCH */
 export function decodeManifest(id: string, body: Uint8Array): SnapshotManifest {
-  const manifest = parseDescription(UTF8.decode(body))
+  const manifest = parseJson(UTF8.decode(body), hasFormat)
   if (manifest === undefined) throw new CacheError('DATA_LOSS', `the manifest of snapshot ${id} is damaged`)
   if (manifest.format > FORMAT || manifest.format < FORMAT_MIN) {
     const advice =
@@ -179,26 +191,24 @@ export function decodeManifest(id: string, body: Uint8Array): SnapshotManifest {
 
 const UTF8 = new TextDecoder()
 
-const SUMMARY = {
+export const isSummary: Check<object> = isRecordOf({
   partition: isCount,
   partitionEpoch: isCount,
   lastEpoch: isCount,
   lastSequence: isCount,
   clockMs: isNumber,
-  stop: isOptional(isRecordOf({ incarnation: isText, members: isListOf(isText), log: isText })),
+  stop: isNullable(isRecordOf({ incarnation: isText, members: isTexts, log: isText })),
   entries: isCount,
   records: isCount,
   termsFrom: isCount,
   crc: isCount,
   digest: isListOf(isCount),
-  invalidations: isOptional(isText),
-  useRecords: isOptional(isCount),
-  usesUntilMs: isOptional(Number.isFinite),
-  addedUses: isOptional(isCount),
+  invalidations: isNullable(isText),
+  useRecords: isNullable(isCount),
+  usesUntilMs: isNullable((ms): ms is number => Number.isFinite(ms)),
+  addedUses: isNullable(isCount),
   described: isListOf(isCount),
-}
-
-export const isSummary: (value: unknown) => boolean = isRecordOf(SUMMARY)
+})
 
 /** Parses and validates a partition summary. @throws CacheError DATA_LOSS */
 export function decodeSummary(body: Uint8Array): PartitionSummary {

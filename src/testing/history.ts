@@ -22,6 +22,8 @@
  * | unlock    | owner                                             | applied                                  |
  */
 
+import { isObject } from '../kernel/shapes.ts'
+
 export type HistoryValue = string | number | boolean | null
 
 export type HistoryOp = 'get' | 'set' | 'cas' | 'delete' | 'increment' | 'lock' | 'unlock'
@@ -201,8 +203,4 @@ function wrongMember(parsed: unknown): string | undefined {
   if (typeof outcome !== 'string' || !OUTCOMES.has(outcome)) return 'outcome must be ok, fail or unknown'
   if (outcome === 'ok' && returned === null) return 'an operation that was answered needs a return'
   return undefined
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

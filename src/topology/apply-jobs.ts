@@ -6,6 +6,7 @@
  * - An unfinished run gets a new owner only if the topology record no longer lists the current owner as up.
  */
 
+import { isCount } from '../kernel/shapes.ts'
 import type { ProcessName } from './changes.ts'
 import {
   ATTEMPTS_MAX,
@@ -268,10 +269,6 @@ function wrongName(name: string): string | undefined {
 
 function wrongSpec(spec: string): string | undefined {
   return spec.length <= SPEC_LENGTH_MAX ? undefined : 'the settings of the job are too long'
-}
-
-function isCount(value: number): boolean {
-  return Number.isSafeInteger(value) && value >= 0
 }
 
 function isRefusedJob(outcome: JobOutcome): outcome is Refused {

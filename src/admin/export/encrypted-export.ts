@@ -12,6 +12,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { isRecordOf, isText, parseJson } from '../../kernel/shapes.ts'
 import type { Opener, SealedWith, Sealer } from '../../security/sealer.ts'
 import type { StorageKeys } from '../../security/storage-keys.ts'
 import type { WriteText } from './exporter.ts'
@@ -99,13 +100,10 @@ function mayBeEncrypted(start: Buffer): boolean {
   return HEAD.startsWith(text)
 }
 
+const isHead = isRecordOf({ sealedWith: isRecordOf({ key: isText, dataKey: isText }) })
+
 function readHead(line: Buffer, source: string): SealedWith {
-  try {
-    const { sealedWith } = JSON.parse(line.toString()) as { readonly sealedWith?: Partial<SealedWith> }
-    const { key, dataKey } = sealedWith ?? {}
-    if (typeof key === 'string' && typeof dataKey === 'string') return { key, dataKey }
-  } catch {
-    // Invalid JSON is reported by the error below.
-  }
+  const head = parseJson(line.toString(), isHead)
+  if (head !== undefined) return head.sealedWith
   throw new CacheError('DATA_LOSS', `${source}: the first line of this encrypted export is damaged`)
 }

@@ -14,6 +14,7 @@
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { AccessControl, Entry } from '../../client/operations/entry.ts'
 import { CacheError, serializationError } from '../../kernel/errors.ts'
+import { isListOf, isObject, isRecordWith, isText, isTexts } from '../../kernel/shapes.ts'
 import type { RegionMessage } from '../../wire/services/admin.ts'
 import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-json.ts'
 import { ReadableValues, type WrittenValue } from './readable-value.ts'
@@ -113,9 +114,8 @@ export class EntryLines {
     if (typeof key !== 'string' || key === '') throw serializationError('"key" must be a non-empty string')
     if (region !== undefined && typeof region !== 'string')
       throw serializationError('"region" must be a string')
-    if (tags !== undefined && !(Array.isArray(tags) && tags.every((tag) => typeof tag === 'string')))
-      throw serializationError('"tags" must be an array of strings')
-    if (roles !== undefined && !(Array.isArray(roles) && roles.every((role) => typeof role === 'string')))
+    if (tags !== undefined && !isTexts(tags)) throw serializationError('"tags" must be an array of strings')
+    if (roles !== undefined && !isTexts(roles))
       throw serializationError('"roles" must be an array of strings')
     if (isConverted && line['form'] === 'json' && this.#largeIntegers === 'bigint')
       throw serializationError(
@@ -167,9 +167,9 @@ function parse(
     throw serializationError(
       "the line is an array, not a JSON object; `jq -c '.[]'` writes each item on its own line",
     )
-  if (typeof line !== 'object' || line === null)
+  if (!isObject(line))
     throw serializationError('the line must be a JSON object, such as {"key":"user:1","value":1}')
-  return { line: line as Record<string, unknown>, isConverted }
+  return { line, isConverted }
 }
 
 function readHeadOrEndLine(line: Record<string, unknown>): HeadLine | EndLine {
@@ -186,8 +186,8 @@ function readHeadOrEndLine(line: Record<string, unknown>): HeadLine | EndLine {
       'UNSUPPORTED',
       `the file has format ${JSON.stringify(format)}, but this release reads formats up to ${FORMAT}: upgrade ringcache`,
     )
-  const isList = Array.isArray(regions) && regions.every((one) => typeof one?.name === 'string')
-  return { kind: 'head', regions: isList ? (regions as RegionMessage[]) : [] }
+  const isList = isListOf(isRecordWith<RegionMessage>({ name: isText }))
+  return { kind: 'head', regions: isList(regions) ? regions : [] }
 }
 
 function readValue(line: Record<string, unknown>): WrittenValue {
