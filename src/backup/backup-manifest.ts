@@ -26,16 +26,8 @@
 import { crc32 } from 'node:zlib'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
-import {
-  isCount,
-  isListOf,
-  isNumber,
-  isOptional,
-  isRecordOf,
-  isText,
-  isTexts,
-  parseJson,
-} from '../kernel/shapes.ts'
+import * as is from '../kernel/shapes.ts'
+import { parseJson } from '../kernel/shapes.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import { type BackupCallOptions, type BackupStore, readWhole } from '../snapshot/backup-store.ts'
 import { hasFormat, isSummary, type PartitionSummary } from '../snapshot/manifest.ts'
@@ -226,36 +218,36 @@ async function readDescribed<T extends Described>(
   return { value: value as T, crc }
 }
 
-const isOffsets = (value: unknown): value is number[] => isListOf(isCount)(value) && value.length === 4
-const isPartition = isRecordOf({ summary: isSummary, offsets: isOffsets })
-const isPart = isRecordOf({ name: isText, bytes: isCount, crc: isCount, partitions: isListOf(isCount) })
-const COMMON = { name: isText, clusterId: isText, startedMs: isNumber }
-const isPartRecord = isRecordOf({
+const isOffsets = (value: unknown): value is number[] => is.listOf(is.count)(value) && value.length === 4
+const isPartition = is.recordOf({ summary: isSummary, offsets: isOffsets })
+const isPart = is.recordOf({ name: is.text, bytes: is.count, crc: is.count, partitions: is.listOf(is.count) })
+const COMMON = { name: is.text, clusterId: is.text, startedMs: is.number }
+const isPartRecord = is.recordOf({
   ...COMMON,
-  finishedMs: isNumber,
-  bytes: isCount,
-  partitions: isListOf(isPartition),
+  finishedMs: is.number,
+  bytes: is.count,
+  partitions: is.listOf(isPartition),
 })
-const isBeginning = isRecordOf({ ...COMMON, epoch: isCount, partitionEpochs: isListOf(isCount) })
-const isSecurity = isRecordOf({
-  rules: isListOf(
-    isRecordOf({
-      pattern: isText,
-      regions: isTexts,
-      channels: isTexts,
-      permissions: isTexts,
-      roles: isTexts,
+const isBeginning = is.recordOf({ ...COMMON, epoch: is.count, partitionEpochs: is.listOf(is.count) })
+const isSecurity = is.recordOf({
+  rules: is.listOf(
+    is.recordOf({
+      pattern: is.text,
+      regions: is.texts,
+      channels: is.texts,
+      permissions: is.texts,
+      roles: is.texts,
     }),
   ),
-  revoked: isListOf(isRecordOf({ id: isText, untilMs: isCount })),
+  revoked: is.listOf(is.recordOf({ id: is.text, untilMs: is.count })),
 })
-const isManifest = isRecordOf({
+const isManifest = is.recordOf({
   ...COMMON,
-  security: isOptional(isSecurity),
-  finishedMs: isNumber,
-  partitions: isCount,
-  regions: isListOf(isRecordOf({ regionId: isCount, name: isText })),
-  parts: isListOf(isPart),
+  security: is.optional(isSecurity),
+  finishedMs: is.number,
+  partitions: is.count,
+  regions: is.listOf(is.recordOf({ regionId: is.count, name: is.text })),
+  parts: is.listOf(isPart),
 })
 
 function isDescribed(object: string, value: unknown): boolean {

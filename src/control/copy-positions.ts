@@ -13,27 +13,22 @@
  */
 
 import { toCacheError } from '../kernel/errors.ts'
+import * as is from '../kernel/shapes.ts'
 import type { LogEnd } from '../replication/state/replicas/log-end.ts'
 import type { StoppedProcess } from '../replication/state/replicas/spare-copies.ts'
 import { isAbandoned } from '../topology/abandoned-ranges.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
 import type { LoadedPosition } from '../wire/peers/control-frames.ts'
 import { isLogComplete } from './complete-logs.ts'
-import type { NodeCalls } from './node-calls.ts'
+import type { NodeCalls, Topic } from './node-calls.ts'
 
-/** The call between nodes that asks for the copies of the partitions `from` to `to`, exclusive. */
-export const COPIES_TOPIC: string = 'copies'
-
-/** The call that tells a node which of its copies lack no write. */
-export const COMPLETE_COPIES_TOPIC: string = 'copies.whole'
-
-export interface CopiesRequest {
+interface CopiesRequest {
   readonly from: number
   readonly to: number
   /**
    * Asks to include `stoppedBy` in each copy. Earlier releases ask for more partitions per call, and do not set this.
    */
-  readonly withStops?: true
+  readonly withStops?: boolean
 }
 
 interface Copy extends LoadedPosition {
@@ -41,13 +36,28 @@ interface Copy extends LoadedPosition {
   readonly stoppedBy?: StoppedProcess
 }
 
-export interface CompleteCopies {
+interface CompleteCopies {
   readonly copies: readonly (LoadedPosition & { readonly partitionEpoch: number })[]
 }
 
-export interface CopiesReply {
-  readonly incarnation: string
-  readonly copies: readonly Copy[]
+const POSITION = { partition: is.count, epoch: is.number, sequence: is.number }
+const isCopy = is.recordOf<Copy>({
+  ...POSITION,
+  stoppedBy: is.optional(is.recordOf({ incarnation: is.text, members: is.texts })),
+})
+
+/** The call between nodes that asks for the copies of the partitions `from` to `to`, exclusive. */
+export const COPIES_TOPIC: Topic<CopiesRequest, { incarnation: string; copies: readonly Copy[] }> = {
+  name: 'copies',
+  request: { from: is.count, to: is.count, withStops: is.optional(is.flag) },
+  reply: { incarnation: is.text, copies: is.listOf(isCopy) },
+}
+
+/** The call that tells a node which of its copies lack no write. */
+export const COMPLETE_COPIES_TOPIC: Topic<CompleteCopies, object> = {
+  name: 'copies.whole',
+  request: { copies: is.listOf(is.recordOf({ ...POSITION, partitionEpoch: is.number })) },
+  reply: {},
 }
 
 const PARTITIONS_PER_CALL = 512
@@ -100,12 +110,8 @@ export class CopyPositions {
       const ends = new Map<number, Copy>()
       try {
         for (let from = 0; from < partitions.length; from += PARTITIONS_PER_CALL) {
-          // The cast holds because nodes answer this topic only with a `CopiesReply`.
-          const reply = (await this.#call(nodeId, COPIES_TOPIC, {
-            from,
-            to: from + PARTITIONS_PER_CALL,
-            withStops: true,
-          } satisfies CopiesRequest)) as CopiesReply
+          const request = { from, to: from + PARTITIONS_PER_CALL, withStops: true }
+          const reply = await this.#call(nodeId, COPIES_TOPIC, request)
           if (reply.incarnation === incarnation) for (const end of reply.copies) ends.set(end.partition, end)
         }
         surveyed.set(nodeId, { incarnation, ends })
@@ -181,7 +187,11 @@ export class CopyPositions {
     return waitMs
   }
 
-  async #call(nodeId: string, topic: string, request: object): Promise<object> {
+  async #call<Request extends object, Reply>(
+    nodeId: string,
+    topic: Topic<Request, Reply>,
+    request: Request,
+  ): Promise<Reply> {
     for (let timeoutMs = FIRST_TIMEOUT_MS; ; timeoutMs *= 2) {
       try {
         return await this.#calls.call(nodeId, topic, request, { timeoutMs })
@@ -230,7 +240,7 @@ export class CopyPositions {
         for (let from = 0; from < copies.length; from += PARTITIONS_PER_CALL)
           await this.#call(nodeId, COMPLETE_COPIES_TOPIC, {
             copies: copies.slice(from, from + PARTITIONS_PER_CALL),
-          } satisfies CompleteCopies)
+          })
       } catch {
         missing.push(nodeId)
       }

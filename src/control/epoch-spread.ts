@@ -6,6 +6,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import * as is from '../kernel/shapes.ts'
 import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
@@ -19,7 +20,7 @@ export interface EpochSpreadPorts {
 }
 
 /** The topic of the call that asks a node for its epoch. */
-const EPOCH_TOPIC = 'epoch'
+const EPOCH_TOPIC = { name: 'epoch', request: {}, reply: { epoch: is.count } }
 /** The timeout of the call doubles with each attempt. */
 const CALL_TIMEOUTS: Backoff = { firstMs: 500, maxMs: 2000 }
 const RETRY_MS = 50
@@ -48,7 +49,7 @@ export class EpochSpread {
       primariesOf(topology()).filter((nodeId) => !upToDateNodes.has(nodeId))
     const ask = async (nodeId: string, timeoutMs: number): Promise<void> => {
       const reply = await calls.call(nodeId, EPOCH_TOPIC, {}, { timeoutMs })
-      if ('epoch' in reply && Number(reply.epoch) >= wantedEpoch) upToDateNodes.add(nodeId)
+      if (reply.epoch >= wantedEpoch) upToDateNodes.add(nodeId)
     }
     for (let attempt = 0; ; attempt++) {
       const leftMs = Math.max(CALL_TIMEOUTS.firstMs, deadlineMs - clock.monotonicMs())

@@ -14,6 +14,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/scheduler.ts'
+import * as is from '../kernel/shapes.ts'
 import { wantedPlacement } from '../topology/placement/placement.ts'
 import type { NodeIndex, Topology } from '../topology/topology.ts'
 import type { NodeCalls } from './node-calls.ts'
@@ -36,7 +37,7 @@ export interface HandoverPorts {
 }
 
 /** The call between nodes whose reply lists, in `reached`, the incarnations that the called node reaches. */
-const LINKS_TOPIC = 'links'
+const LINKS_TOPIC = { name: 'links', request: {}, reply: { reached: is.texts } }
 const LINKS_TIMEOUT_MS = 5000
 const INTERVAL_MS = 250
 /** The most handovers that begin in one interval while clients are served. An idle node uses the higher limit. */
@@ -122,7 +123,7 @@ export class Handovers {
   async #reachedBy(node: NodeIndex): Promise<readonly unknown[] | undefined> {
     const nodeId = this.#ports.topology().nodes[node]?.nodeId ?? ''
     return this.#ports.calls?.call(nodeId, LINKS_TOPIC, {}, { timeoutMs: LINKS_TIMEOUT_MS }).then(
-      (reply) => ('reached' in reply && Array.isArray(reply.reached) ? reply.reached : []),
+      (reply) => reply.reached,
       (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? undefined : []),
     )
   }

@@ -1,11 +1,13 @@
 /**
  * Remote procedure calls between nodes. A call names a topic and carries a small JSON object over the control stream.
  * It ends with the reply, at its timeout, or as soon as the stream breaks. A call is never retried, and a call that
- * failed may still have been executed.
+ * failed may still have been executed. The receiver of a request or a reply checks it against the shape in its topic.
  */
 
 import { CacheError, ERROR_KINDS, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import * as is from '../kernel/shapes.ts'
+import { parseJson, wrongField } from '../kernel/shapes.ts'
 import type { ControlMessage } from '../wire/peers/control-frames.ts'
 
 export interface CallOptions {
@@ -13,8 +15,18 @@ export interface CallOptions {
   readonly signal?: AbortSignal
 }
 
+/**
+ * A kind of call. Its shapes must accept what every earlier release sends, so a field that is added later is optional.
+ * An enumeration is checked as text, because a later release may add values.
+ */
+export interface Topic<Request, Reply> {
+  readonly name: string
+  readonly request: is.Shape<Request>
+  readonly reply: is.Shape<Reply>
+}
+
 /** @param signal fires when the caller no longer waits */
-export type CallHandler = (request: object, signal: AbortSignal) => Promise<object>
+export type CallHandler<Request, Reply> = (request: Request, signal: AbortSignal) => Promise<Reply>
 
 /** A stream to another node. */
 export interface CallLink {
@@ -43,7 +55,7 @@ const JSON_BYTES_MAX = 256 * 1024
 export class NodeCalls {
   readonly #nodeId: string
   readonly #ports: NodeCallsPorts
-  readonly #handlers = new Map<string, CallHandler>()
+  readonly #handlers = new Map<string, CallHandler<object, object>>()
   readonly #pending = new Map<number, PendingCall>()
   #runningHandlers = 0
   #lastCallId = 0
@@ -55,15 +67,65 @@ export class NodeCalls {
   }
 
   /** Registers the handler for calls of this topic, from other nodes and from this one. */
-  serve(topic: string, handler: CallHandler): void {
-    this.#handlers.set(topic, handler)
+  serve<Request, Reply extends object>(
+    topic: Topic<Request, Reply>,
+    handler: NoInfer<CallHandler<Request, Reply>>,
+  ): void {
+    this.#handlers.set(topic.name, (request, signal) =>
+      handler(checked(topic.request, request, `call ${topic.name}`), signal),
+    )
   }
 
   /**
-   * @throws CacheError UNAVAILABLE, TIMEOUT, ABORTED, OVERLOADED, UNSUPPORTED if the node does not know the topic, or
-   * the error of the handler
+   * @throws CacheError UNAVAILABLE, TIMEOUT, ABORTED, OVERLOADED, UNSUPPORTED if the node does not know the topic,
+   * PROTOCOL_ERROR if the request or the reply has the wrong shape, or the error of the handler
    */
-  async call(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object> {
+  async call<Request extends object, Reply>(
+    nodeId: string,
+    topic: Topic<Request, Reply>,
+    request: NoInfer<Request>,
+    options: CallOptions,
+  ): Promise<Reply> {
+    const reply = await this.#exchange(nodeId, topic.name, request, options)
+    return checked(topic.reply, reply, `reply to ${topic.name}`)
+  }
+
+  /** Processes a call of another node. */
+  onRequest(message: CallRequest, answer: (message: CallReply) => void): void {
+    const { call: callId, topic, timeoutMs } = message
+    const work = async (signal: AbortSignal): Promise<object> =>
+      this.#handle(topic, decode(message.request), signal)
+    this.#withTimeout(timeoutMs, work)
+      .then(encode)
+      .then(
+        (reply) => answer({ kind: 'called', call: callId, ok: true, reply }),
+        (error: unknown) => {
+          const { code, message: reason } = toCacheError(error)
+          answer({ kind: 'called', call: callId, ok: false, reply: encode({ code, message: reason }) })
+        },
+      )
+  }
+
+  onReply(message: CallReply, link: CallLink): void {
+    const pending = this.#pending.get(message.call)
+    if (pending?.link !== link) return
+    const reply = decode(message.reply)
+    pending.end(message.ok ? reply : errorOf(reply))
+  }
+
+  onLinkLost(link: CallLink): void {
+    for (const pending of [...this.#pending.values()]) {
+      if (pending.link === link) pending.end(new CacheError('UNAVAILABLE', 'the stream to the node broke'))
+    }
+  }
+
+  close(): void {
+    this.#closed = true
+    for (const pending of [...this.#pending.values()])
+      pending.end(new CacheError('CLOSED', 'the node is stopping'))
+  }
+
+  async #exchange(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object> {
     const { timeoutMs, signal } = options
     if (signal?.aborted === true) throw new CacheError('ABORTED', 'the call was aborted')
     if (nodeId === this.#nodeId)
@@ -100,41 +162,6 @@ export class NodeCalls {
         }),
       signal,
     )
-  }
-
-  /** Processes a call of another node. */
-  onRequest(message: CallRequest, answer: (message: CallReply) => void): void {
-    const { call: callId, topic, timeoutMs } = message
-    const work = async (signal: AbortSignal): Promise<object> =>
-      this.#handle(topic, decode(message.request), signal)
-    this.#withTimeout(timeoutMs, work)
-      .then(encode)
-      .then(
-        (reply) => answer({ kind: 'called', call: callId, ok: true, reply }),
-        (error: unknown) => {
-          const { code, message: reason } = toCacheError(error)
-          answer({ kind: 'called', call: callId, ok: false, reply: encode({ code, message: reason }) })
-        },
-      )
-  }
-
-  onReply(message: CallReply, link: CallLink): void {
-    const pending = this.#pending.get(message.call)
-    if (pending?.link !== link) return
-    const reply = decode(message.reply)
-    pending.end(message.ok ? reply : errorOf(reply))
-  }
-
-  onLinkLost(link: CallLink): void {
-    for (const pending of [...this.#pending.values()]) {
-      if (pending.link === link) pending.end(new CacheError('UNAVAILABLE', 'the stream to the node broke'))
-    }
-  }
-
-  close(): void {
-    this.#closed = true
-    for (const pending of [...this.#pending.values()])
-      pending.end(new CacheError('CLOSED', 'the node is stopping'))
   }
 
   async #handle(topic: string, request: object, signal: AbortSignal): Promise<object> {
@@ -185,6 +212,13 @@ export class NodeCalls {
   }
 }
 
+/** @throws CacheError PROTOCOL_ERROR */
+function checked<T>(shape: is.Shape<T>, value: object, subject: string): T {
+  const field = wrongField(shape, value)
+  if (field === undefined) return value as T
+  throw new CacheError('PROTOCOL_ERROR', `the field "${field}" is missing or invalid in the ${subject}`)
+}
+
 function encode(value: object): Uint8Array {
   const bytes = Buffer.from(JSON.stringify(value))
   if (bytes.length > JSON_BYTES_MAX)
@@ -193,21 +227,13 @@ function encode(value: object): Uint8Array {
 }
 
 /** @throws CacheError PROTOCOL_ERROR */
-function decode(bytes: Uint8Array): object {
-  try {
-    const value: unknown = JSON.parse(Buffer.from(bytes).toString())
-    if (typeof value === 'object' && value !== null) return value
-  } catch {
-    // Malformed JSON is reported below.
-  }
+function decode(bytes: Uint8Array): Readonly<Record<string, unknown>> {
+  const value = parseJson(Buffer.from(bytes).toString(), is.object)
+  if (value !== undefined) return value
   throw new CacheError('PROTOCOL_ERROR', 'a call between nodes is not a JSON object')
 }
 
-function errorOf(reply: object): CacheError {
-  const { code, message } = reply as { code?: unknown; message?: unknown }
-  const isKnown = typeof code === 'string' && Object.hasOwn(ERROR_KINDS, code)
-  return new CacheError(
-    isKnown ? (code as ErrorCode) : 'INTERNAL',
-    typeof message === 'string' ? message : 'the other node failed',
-  )
+function errorOf({ code, message }: Readonly<Record<string, unknown>>): CacheError {
+  const known = is.text(code) && Object.hasOwn(ERROR_KINDS, code) ? (code as ErrorCode) : 'INTERNAL'
+  return new CacheError(known, is.text(message) ? message : 'the other node failed')
 }

@@ -8,22 +8,28 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
+import * as is from '../kernel/shapes.ts'
 import { isUp, majorityOf, type NodeIndex, type Topology } from '../topology/topology.ts'
-import type { NodeCalls } from './node-calls.ts'
+import type { NodeCalls, Topic } from './node-calls.ts'
 
 /**
  * The call by which a process announces that it is stopping. Its field `heirs` lists the handoff targets. The answer
  * says whether the called process is stopping too.
  */
-export const STOPPING_TOPIC: string = 'snapshots.stopping'
+export const STOPPING_TOPIC: Topic<StopNotice, { isStopping: boolean; incarnation?: string }> = {
+  name: 'snapshots.stopping',
+  request: { nodeId: is.optional(is.text), incarnation: is.optional(is.text), heirs: is.optional(is.pairs) },
+  reply: { isStopping: is.flag, incarnation: is.optional(is.text) },
+}
 /** The call by which a node announces that it is still loading its snapshots. */
-export const LOADING_TOPIC: string = 'snapshots.loading'
+export const LOADING_TOPIC: Topic<object, object> = { name: 'snapshots.loading', request: {}, reply: {} }
 
 /** A node counts as loading for this long after its last announcement. */
 const LOADING_NOTICE_VALID_MS = 10_000
 
 /** A node that has agreed to take a partition from a stopping node. */
 export type HandoffTarget = readonly [partition: number, node: NodeIndex]
+export type StopNotice = Partial<ProcessName & { readonly heirs: readonly HandoffTarget[] }>
 
 interface ProcessName {
   readonly nodeId: string
@@ -49,12 +55,9 @@ export class NodePhases {
 
   constructor(self: ProcessName, ports: NodePhasesPorts) {
     this.#ports = ports
-    ports.calls.serve(STOPPING_TOPIC, async (request) => {
+    ports.calls.serve(STOPPING_TOPIC, async ({ nodeId, incarnation, heirs = [] }) => {
       // A node of an earlier release does not name itself. It only asks whether this node is stopping.
-      if ('nodeId' in request && 'incarnation' in request) {
-        const handoffTargets = 'heirs' in request && Array.isArray(request.heirs) ? request.heirs : []
-        this.#noteStopping(String(request.nodeId), String(request.incarnation), handoffTargets)
-      }
+      if (nodeId !== undefined && incarnation !== undefined) this.#noteStopping(nodeId, incarnation, heirs)
       return { isStopping: this.isStopping(self), incarnation: self.incarnation }
     })
     ports.calls.serve(LOADING_TOPIC, async () => {

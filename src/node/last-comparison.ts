@@ -9,6 +9,7 @@
  * follower has caught up or the call times out.
  */
 
+import * as is from '../kernel/shapes.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
@@ -16,7 +17,7 @@ import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
 
 /** The topic of the call between nodes. */
-const COMPARE_TOPIC = 'replicas.compare'
+const COMPARE_TOPIC = { name: 'replicas.compare', request: { nodeId: is.text }, reply: {} }
 /** With fewer replicas, no majority can outvote a damaged replica, so the comparison would not help. */
 const REPLICAS_MIN = 3
 /** How long a primary waits for the votes. */
@@ -38,9 +39,9 @@ export class LastComparison implements NodeModule {
   }
 
   start(): void {
-    this.#node.control.calls.serve(COMPARE_TOPIC, async (request, signal) => {
+    this.#node.control.calls.serve(COMPARE_TOPIC, async ({ nodeId }, signal) => {
       this.#onRequest()
-      await this.#compare('nodeId' in request ? request.nodeId : undefined, signal)
+      await this.#compare(nodeId, signal)
       return {}
     })
   }
@@ -65,7 +66,7 @@ export class LastComparison implements NodeModule {
   }
 
   /** Compares the partitions that have this node as primary and the stopping node `nodeId` as a replica. */
-  async #compare(nodeId: unknown, signal: AbortSignal): Promise<void> {
+  async #compare(nodeId: string, signal: AbortSignal): Promise<void> {
     const { dataPlane, ports } = this.#node
     if (dataPlane === undefined) return
     const { replicator } = dataPlane

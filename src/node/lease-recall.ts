@@ -8,13 +8,14 @@
  */
 
 import type { FullDataPlane } from '../features/features.ts'
+import * as is from '../kernel/shapes.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
 import { isUp } from '../topology/topology.ts'
 import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
 
 /** The topic of the call between nodes. Its field `partitions` lists pairs of a partition and its epoch. */
-const RECALLED_TOPIC = 'leases.recalled'
+const TOPIC = { name: 'leases.recalled', request: { partitions: is.pairs }, reply: {} }
 /** How long the stopping node waits for its clients, and then for the other nodes. Its partitions pause meanwhile. */
 const WAIT_MS = 150
 const POLL_MS = 2
@@ -22,10 +23,9 @@ const POLL_MS = 2
 export function leaseRecallModule(node: NodeContext): NodeModule {
   return {
     start: () =>
-      node.control.calls.serve(RECALLED_TOPIC, async (request) => {
-        if ('partitions' in request && Array.isArray(request.partitions))
-          for (const [partition, epoch] of request.partitions)
-            node.dataPlane?.features.clientCopies.onLeasesRecalled(partition, epoch)
+      node.control.calls.serve(TOPIC, async ({ partitions }) => {
+        for (const [partition, epoch] of partitions)
+          node.dataPlane?.features.clientCopies.onLeasesRecalled(partition, epoch)
         return {}
       }),
   }
@@ -46,12 +46,10 @@ export async function recallLeases(
   const partitions = replicator.primaries
     // A replica that is still taking over does not know yet which leases earlier primaries gave.
     .filter((replica) => replica.role === 'primary' && isRecalled(replica))
-    .map(({ partition, partitionEpoch }) => [partition, partitionEpoch])
+    .map(({ partition, partitionEpoch }) => [partition, partitionEpoch] as const)
   await Promise.allSettled(
     (control.topology?.nodes ?? [])
       .filter(({ state }, index) => isUp(state) && index !== control.self)
-      .map(({ nodeId }) =>
-        control.calls.call(nodeId, RECALLED_TOPIC, { partitions }, { timeoutMs: WAIT_MS }),
-      ),
+      .map(({ nodeId }) => control.calls.call(nodeId, TOPIC, { partitions }, { timeoutMs: WAIT_MS })),
   )
 }

@@ -5,7 +5,8 @@
  */
 
 import { createHash } from 'node:crypto'
-import { isInteger, isRecordWith, isText, parseJson } from '../kernel/shapes.ts'
+import * as is from '../kernel/shapes.ts'
+import { parseJson } from '../kernel/shapes.ts'
 import { boundedDetails, type PlainData } from '../kernel/text/bounded-details.ts'
 import { escapeControlCharacters, shortened } from '../kernel/text/one-line.ts'
 import type { AuditEntry } from './audit.ts'
@@ -86,11 +87,11 @@ export function parseLine(line: string): AuditRecord | undefined {
   return parseJson(line, isRecord)
 }
 
-const isRecord = isRecordWith<AuditRecord>({
-  sequence: isInteger,
-  time: isText,
-  node: isText,
-  action: isText,
-  outcome: isText,
-  previous: isText,
+const isRecord = is.recordWith<AuditRecord>({
+  sequence: is.integer,
+  time: is.text,
+  node: is.text,
+  action: is.text,
+  outcome: is.text,
+  previous: is.text,
 })

@@ -10,7 +10,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
 
-const TOPIC = 'assumed-watermarks'
+const TOPIC = { name: 'assumed-watermarks', request: {}, reply: {} }
 /** A node that does not answer in this time has probably failed, and must not hold up the writes. */
 const TIMEOUT_MS = 500
 /** How long the result of asking the nodes stays valid. */

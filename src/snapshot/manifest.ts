@@ -17,17 +17,8 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import {
-  type Check,
-  isCount,
-  isListOf,
-  isNullable,
-  isNumber,
-  isRecordOf,
-  isText,
-  isTexts,
-  parseJson,
-} from '../kernel/shapes.ts'
+import * as is from '../kernel/shapes.ts'
+import { parseJson } from '../kernel/shapes.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
@@ -152,22 +143,22 @@ export function encodeJson(value: SnapshotManifest | PartitionSummary): Uint8Arr
 }
 
 /** Validates a region in a manifest. Only the fields that every snapshot format has are checked. */
-const isRegion = isRecordOf({ regionId: isCount, name: isText })
+const isRegion = is.recordOf({ regionId: is.count, name: is.text })
 /** Checks the field that the metadata of snapshots and backups has in every format. */
-export const hasFormat: Check<{ readonly format: number }> = isRecordOf({ format: isCount })
-const isManifest = isRecordOf({
-  id: isText,
-  base: isNullable(isText),
-  chain: isCount,
-  clusterId: isText,
-  startedMs: isNumber,
-  finishedMs: isNumber,
-  partitions: isListOf(isCount),
-  skipped: isListOf(isRecordOf({ partition: isCount, reason: isText })),
-  regions: isListOf(isRegion),
-  entries: isCount,
-  crc: isCount,
-  markRecords: isNullable(isCount),
+export const hasFormat: is.Check<{ readonly format: number }> = is.recordOf({ format: is.count })
+const isManifest = is.recordOf({
+  id: is.text,
+  base: is.nullable(is.text),
+  chain: is.count,
+  clusterId: is.text,
+  startedMs: is.number,
+  finishedMs: is.number,
+  partitions: is.listOf(is.count),
+  skipped: is.listOf(is.recordOf({ partition: is.count, reason: is.text })),
+  regions: is.listOf(isRegion),
+  entries: is.count,
+  crc: is.count,
+  markRecords: is.nullable(is.count),
 })
 
 /** Parses and validates a manifest. @throws CacheError DATA_LOSS, VERSION_MISMATCH */
@@ -191,33 +182,28 @@ export function decodeManifest(id: string, body: Uint8Array): SnapshotManifest {
 
 const UTF8 = new TextDecoder()
 
-export const isSummary: Check<object> = isRecordOf({
-  partition: isCount,
-  partitionEpoch: isCount,
-  lastEpoch: isCount,
-  lastSequence: isCount,
-  clockMs: isNumber,
-  stop: isNullable(isRecordOf({ incarnation: isText, members: isTexts, log: isText })),
-  entries: isCount,
-  records: isCount,
-  termsFrom: isCount,
-  crc: isCount,
-  digest: isListOf(isCount),
-  invalidations: isNullable(isText),
-  useRecords: isNullable(isCount),
-  usesUntilMs: isNullable((ms): ms is number => Number.isFinite(ms)),
-  addedUses: isNullable(isCount),
-  described: isListOf(isCount),
+export const isSummary: is.Check<object> = is.recordOf({
+  partition: is.count,
+  partitionEpoch: is.count,
+  lastEpoch: is.count,
+  lastSequence: is.count,
+  clockMs: is.number,
+  stop: is.nullable(is.recordOf({ incarnation: is.text, members: is.texts, log: is.text })),
+  entries: is.count,
+  records: is.count,
+  termsFrom: is.count,
+  crc: is.count,
+  digest: is.listOf(is.count),
+  invalidations: is.nullable(is.text),
+  useRecords: is.nullable(is.count),
+  usesUntilMs: is.nullable((ms): ms is number => Number.isFinite(ms)),
+  addedUses: is.nullable(is.count),
+  described: is.listOf(is.count),
 })
 
 /** Parses and validates a partition summary. @throws CacheError DATA_LOSS */
 export function decodeSummary(body: Uint8Array): PartitionSummary {
-  let summary: unknown
-  try {
-    summary = JSON.parse(UTF8.decode(body))
-  } catch (cause) {
-    throw new CacheError('DATA_LOSS', 'the summary of a partition is damaged', { cause })
-  }
-  if (!isSummary(summary)) throw new CacheError('DATA_LOSS', 'the summary of a partition is damaged')
+  const summary = parseJson(UTF8.decode(body), isSummary)
+  if (summary === undefined) throw new CacheError('DATA_LOSS', 'the summary of a partition is damaged')
   return summary as PartitionSummary
 }

@@ -22,7 +22,7 @@
  * | unlock    | owner                                             | applied                                  |
  */
 
-import { isObject } from '../kernel/shapes.ts'
+import * as is from '../kernel/shapes.ts'
 
 export type HistoryValue = string | number | boolean | null
 
@@ -189,14 +189,14 @@ export class OpenOperation {
 }
 
 function wrongMember(parsed: unknown): string | undefined {
-  if (!isObject(parsed)) return 'not an object'
+  if (!is.object(parsed)) return 'not an object'
   const { process, key, op, input, output, call, outcome } = parsed
   const returned = parsed['return']
   if (!Number.isSafeInteger(process)) return 'process must be an integer'
   if (typeof key !== 'string') return 'key must be a string'
   if (typeof op !== 'string' || !OPS.has(op)) return `op must be one of ${[...OPS].join(', ')}`
-  if (!isObject(input)) return 'input must be an object'
-  if (!isObject(output)) return 'output must be an object'
+  if (!is.object(input)) return 'input must be an object'
+  if (!is.object(output)) return 'output must be an object'
   if (typeof call !== 'number') return 'call must be a number of nanoseconds'
   if (returned !== null && (typeof returned !== 'number' || returned < call))
     return 'return must be null or a number of nanoseconds not before call'

@@ -6,7 +6,7 @@
  * - An unfinished run gets a new owner only if the topology record no longer lists the current owner as up.
  */
 
-import { isCount } from '../kernel/shapes.ts'
+import * as is from '../kernel/shapes.ts'
 import type { ProcessName } from './changes.ts'
 import {
   ATTEMPTS_MAX,
@@ -88,7 +88,7 @@ function apply(topology: Topology, record: JobsRecord, transform: JobChange): Jo
 function define(record: JobsRecord, job: JobDefinition, sinceMs: number): JobOutcome {
   const wrong = wrongDefinition(job)
   if (wrong !== undefined) return refuse(wrong)
-  if (!isCount(sinceMs)) return refuse('no time')
+  if (!is.count(sinceMs)) return refuse('no time')
   if (record.jobs.some(({ name }) => name === job.name)) return refuse(`the job ${job.name} exists already`)
   if (record.jobs.length >= JOBS_MAX) return refuse(`there are ${JOBS_MAX} jobs, no more are allowed`)
   const none = { busyUntilMs: 0, doneCount: 0, failedCount: 0, missedCount: 0 }
@@ -99,7 +99,7 @@ function alter(record: JobsRecord, job: JobDefinition, sinceMs: number): JobOutc
   const wrong = wrongDefinition(job)
   if (wrong !== undefined) return refuse(wrong)
   const known = record.jobs.find(({ name }) => name === job.name)
-  if (known === undefined || !isCount(sinceMs)) return refuse(`there is no job ${job.name}`)
+  if (known === undefined || !is.count(sinceMs)) return refuse(`there is no job ${job.name}`)
   const isAhead = known.accountedMs > sinceMs + CLOCK_ERROR_MS
   const isOther = known.schedule !== job.schedule || known.timeZone !== job.timeZone
   if (!isAhead && isSameDefinition(known, job))
@@ -128,7 +128,7 @@ function start(topology: Topology, record: JobsRecord, run: OpenRun): JobOutcome
   const { job, kind, spec, timeLimitMs, atMs, startedMs } = run
   const wrong = wrongName(job) ?? wrongName(kind) ?? wrongSpec(spec)
   if (wrong !== undefined) return refuse(wrong)
-  if (![timeLimitMs, atMs, startedMs].every(isCount)) return refuse('no time')
+  if (![timeLimitMs, atMs, startedMs].every(is.count)) return refuse('no time')
   if (record.runs.some((one) => one.job === job)) return refuse(`${job} is running already`)
   if (record.history.some((one) => isSameRun(one, run))) return refuse(`that run of ${job} has already ended`)
   if (record.runs.length >= RUNS_MAX) return refuse(`${RUNS_MAX} runs are open, no more are allowed`)
@@ -148,7 +148,7 @@ function take(
   const isOwn = open.owner.nodeId === owner.nodeId && open.owner.incarnation === owner.incarnation
   if (!isOwn && isProcessUp(topology, open.owner)) return refuse(`${open.owner.nodeId} runs ${run.job}`)
   if (!isProcessUp(topology, owner)) return refuse(`${owner.nodeId} is not up`)
-  return isCount(startedMs) ? withRun(record, { ...open, attempt, owner, startedMs }) : refuse('no time')
+  return is.count(startedMs) ? withRun(record, { ...open, attempt, owner, startedMs }) : refuse('no time')
 }
 
 function end(
@@ -157,7 +157,7 @@ function end(
 ): JobOutcome {
   const open = openRun(record, run)
   if (open === undefined || open.attempt !== attempt) return refuse(`${run.job} has no matching open run`)
-  if (!isCount(endedMs) || result.length > RESULT_LENGTH_MAX)
+  if (!is.count(endedMs) || result.length > RESULT_LENGTH_MAX)
     return refuse('the end time or result of the run is invalid')
   const { job: name, atMs, isManual, kind, isDryRun, startedMs, owner } = open
   const at = { job: name, atMs, isManual, kind, isDryRun, startedMs, attempt }
@@ -180,7 +180,7 @@ function miss(
   const job = record.jobs.find((one) => one.name === name)
   if (job === undefined || job.accountedMs !== after)
     return refuse(`that scheduled time of ${name} was already handled`)
-  if (![fromMs, toMs, count].every(isCount) || fromMs <= after || toMs < fromMs || count < 1)
+  if (![fromMs, toMs, count].every(is.count) || fromMs <= after || toMs < fromMs || count < 1)
     return refuse('the range of missed times is invalid')
   if (reason.length > RESULT_LENGTH_MAX) return refuse('the reason is too long')
   if (record.runs.some((one) => one.job === name)) return refuse(`${name} is running`)
@@ -256,7 +256,7 @@ export function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
  * none.
  */
 export function wrongDefinition(job: JobDefinition): string | undefined {
-  if (![job.timeLimitMs, job.startWithinMs].every(isCount))
+  if (![job.timeLimitMs, job.startWithinMs].every(is.count))
     return `the job ${job.name} has an invalid time limit or start window`
   if (job.schedule.length > 4 * JOB_NAME_MAX || job.timeZone.length > JOB_NAME_MAX)
     return `the schedule of ${job.name} is too long`

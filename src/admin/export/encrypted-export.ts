@@ -12,7 +12,8 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { isRecordOf, isText, parseJson } from '../../kernel/shapes.ts'
+import * as is from '../../kernel/shapes.ts'
+import { parseJson } from '../../kernel/shapes.ts'
 import type { Opener, SealedWith, Sealer } from '../../security/sealer.ts'
 import type { StorageKeys } from '../../security/storage-keys.ts'
 import type { WriteText } from './exporter.ts'
@@ -100,7 +101,7 @@ function mayBeEncrypted(start: Buffer): boolean {
   return HEAD.startsWith(text)
 }
 
-const isHead = isRecordOf({ sealedWith: isRecordOf({ key: isText, dataKey: isText }) })
+const isHead = is.recordOf({ sealedWith: is.recordOf({ key: is.text, dataKey: is.text }) })
 
 function readHead(line: Buffer, source: string): SealedWith {
   const head = parseJson(line.toString(), isHead)

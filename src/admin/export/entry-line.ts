@@ -14,7 +14,7 @@
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { AccessControl, Entry } from '../../client/operations/entry.ts'
 import { CacheError, serializationError } from '../../kernel/errors.ts'
-import { isListOf, isObject, isRecordWith, isText, isTexts } from '../../kernel/shapes.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { RegionMessage } from '../../wire/services/admin.ts'
 import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-json.ts'
 import { ReadableValues, type WrittenValue } from './readable-value.ts'
@@ -114,8 +114,8 @@ export class EntryLines {
     if (typeof key !== 'string' || key === '') throw serializationError('"key" must be a non-empty string')
     if (region !== undefined && typeof region !== 'string')
       throw serializationError('"region" must be a string')
-    if (tags !== undefined && !isTexts(tags)) throw serializationError('"tags" must be an array of strings')
-    if (roles !== undefined && !isTexts(roles))
+    if (tags !== undefined && !is.texts(tags)) throw serializationError('"tags" must be an array of strings')
+    if (roles !== undefined && !is.texts(roles))
       throw serializationError('"roles" must be an array of strings')
     if (isConverted && line['form'] === 'json' && this.#largeIntegers === 'bigint')
       throw serializationError(
@@ -167,7 +167,7 @@ function parse(
     throw serializationError(
       "the line is an array, not a JSON object; `jq -c '.[]'` writes each item on its own line",
     )
-  if (!isObject(line))
+  if (!is.object(line))
     throw serializationError('the line must be a JSON object, such as {"key":"user:1","value":1}')
   return { line, isConverted }
 }
@@ -186,7 +186,7 @@ function readHeadOrEndLine(line: Record<string, unknown>): HeadLine | EndLine {
       'UNSUPPORTED',
       `the file has format ${JSON.stringify(format)}, but this release reads formats up to ${FORMAT}: upgrade ringcache`,
     )
-  const isList = isListOf(isRecordWith<RegionMessage>({ name: isText }))
+  const isList = is.listOf(is.recordWith<RegionMessage>({ name: is.text }))
   return { kind: 'head', regions: isList(regions) ? regions : [] }
 }
 

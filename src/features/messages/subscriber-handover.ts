@@ -15,6 +15,7 @@
 import type { NodeCalls } from '../../control/node-calls.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { Replicator } from '../../replication/replicator.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -33,7 +34,7 @@ export interface SubscriberHandoverPorts {
 }
 
 /** The call between nodes. `leads` lists partitions with the epochs from which the caller leads them. */
-const TOPIC = 'subscribers'
+const TOPIC = { name: 'subscribers', request: { leads: is.pairs }, reply: { epochs: is.listOf(is.number) } }
 const WAIT_MS_MAX = 2000
 const LEADS_PER_CALL = 4096
 
@@ -72,8 +73,7 @@ export class SubscriberHandover {
 
   constructor(ports: SubscriberHandoverPorts) {
     this.#ports = ports
-    ports.calls?.serve(TOPIC, async (request, signal) => {
-      const { leads } = request as { leads: [partition: number, firstEpoch: number][] }
+    ports.calls?.serve(TOPIC, async ({ leads }, signal) => {
       const aborted = new Promise<number[]>((resolve) => signal.addEventListener('abort', () => resolve([])))
       return {
         epochs: await Promise.race([aborted, Promise.all(leads.map((lead) => this.#answer(...lead)))]),
@@ -156,12 +156,12 @@ export class SubscriberHandover {
   }
 
   async #ask(nodeId: string, leads: readonly Lead[]): Promise<void> {
-    const request = { leads: leads.map(({ replica, firstEpoch }) => [replica.partition, firstEpoch]) }
-    const reply: { epochs?: number[] } | undefined = await this.#ports.calls
-      ?.call(nodeId, TOPIC, request, { timeoutMs: WAIT_MS_MAX })
+    const pairs = leads.map(({ replica, firstEpoch }) => [replica.partition, firstEpoch] as const)
+    const reply = await this.#ports.calls
+      ?.call(nodeId, TOPIC, { leads: pairs }, { timeoutMs: WAIT_MS_MAX })
       .catch(() => undefined)
     for (const [i, lead] of leads.entries()) {
-      lead.earlierEpoch = reply?.epochs?.[i] ?? lead.earlierEpoch
+      lead.earlierEpoch = reply?.epochs[i] ?? lead.earlierEpoch
       this.#release(lead)
     }
   }

@@ -4,7 +4,8 @@ import { parseSchedule } from '../../jobs/schedule.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
-import { isObject, parseJson } from '../../kernel/shapes.ts'
+import * as is from '../../kernel/shapes.ts'
+import { parseJson } from '../../kernel/shapes.ts'
 import type { EndedRun, JobRecord, OpenRun } from '../../topology/jobs.ts'
 import type * as api from '../../wire/services/admin.ts'
 import type { NodeJobs } from '../jobs/node-jobs.ts'
@@ -56,7 +57,7 @@ export class JobsAdmin implements Partial<api.AdminApi> {
     if (schedule !== '') parseSchedule(schedule, timeZone)
     if (!(timeLimitMs >= 1000 && timeLimitMs <= TIME_LIMIT_MAX_MS))
       throw invalidArgument(`the time limit of ${name} is ${timeLimitMs} ms; use 1s to 7d`)
-    if (!parseJson(spec, isObject)) throw invalidArgument(`the settings of ${name} are not a JSON object`)
+    if (!parseJson(spec, is.object)) throw invalidArgument(`the settings of ${name} are not a JSON object`)
     await this.#jobs.define({ name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec })
     return {}
   }

@@ -1,15 +1,13 @@
 /** Asks the nodes how much memory they have for entries and how much they use, for `cluster check`. */
 
-import type { NodeCalls } from '../../control/node-calls.ts'
+import type { NodeCalls, Topic } from '../../control/node-calls.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 import { type RegionFill, regionFillsOf } from './region-fill.ts'
-
-/** The topic of the call between nodes. */
-const MEMORY_TOPIC = 'memory'
 
 /** All sizes are bytes of entries, counted in the same way as for the size limits of regions. */
 export interface MemoryReport {
@@ -22,6 +20,23 @@ export interface MemoryReport {
   readonly regions?: readonly RegionFill[]
 }
 
+const isFill = is.recordOf({
+  regionId: is.count,
+  bytes: is.number,
+  entries: is.number,
+  isEvicting: is.flag,
+  hashTag: is.optional(is.text),
+})
+const MEMORY_TOPIC: Topic<object, MemoryReport> = {
+  name: 'memory',
+  request: {},
+  reply: {
+    roomBytes: is.integer,
+    heldBytes: is.integer,
+    primaryBytes: is.integer,
+    regions: is.optional(is.listOf(isFill)),
+  },
+}
 const TIMEOUT_MS = 1000
 
 export function memoryReportsModule(node: NodeContext): NodeModule {
@@ -56,9 +71,7 @@ export async function gatherMemoryReports(
   const reports = new Map<NodeIndex, MemoryReport>()
   if (!isSupported(topology, 'allowances')) return reports
   const fetchReport = async (nodeId: string, node: NodeIndex): Promise<void> => {
-    const reply = (await calls.call(nodeId, MEMORY_TOPIC, {}, { timeoutMs: TIMEOUT_MS })) as MemoryReport
-    if ([reply.roomBytes, reply.heldBytes, reply.primaryBytes].every(Number.isSafeInteger))
-      reports.set(node, reply)
+    reports.set(node, await calls.call(nodeId, MEMORY_TOPIC, {}, { timeoutMs: TIMEOUT_MS }))
   }
   await Promise.allSettled(
     topology.nodes.flatMap(({ nodeId, state }, node) => (isUp(state) ? [fetchReport(nodeId, node)] : [])),

@@ -2,7 +2,7 @@
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
-import { isCount } from '../../kernel/shapes.ts'
+import * as is from '../../kernel/shapes.ts'
 import { levelOf, levelOfSetting } from '../../topology/feature-levels/features.ts'
 import { isToleratedLimit, type Mistake, mistakesIn, mistakeText } from '../../topology/region-checks.ts'
 import {
@@ -95,8 +95,8 @@ function refuseMistakes(
  */
 function wasAcceptedByEarlierReleases(mistake: Mistake, hasStore: boolean): boolean {
   const { setting, found: value } = mistake
-  if (setting === 'minInSync') return isCount(value) && value <= 7
-  if (setting === 'maxPendingBytes') return hasStore ? isCount(value) && value !== 0 : value === 0
+  if (setting === 'minInSync') return is.count(value) && value <= 7
+  if (setting === 'maxPendingBytes') return hasStore ? is.count(value) && value !== 0 : value === 0
   return setting === 'write' ? value === '' : isToleratedLimit(mistake)
 }
 

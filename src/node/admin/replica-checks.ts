@@ -6,6 +6,7 @@
 
 import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import { HASH_SPACE_SIZE } from '../../replication/catch-up/content-check.ts'
 import type { Difference } from '../../replication/state/replicas/replica-faults.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -21,9 +22,22 @@ interface RecordedDifference extends Difference {
   readonly incarnations: readonly string[]
 }
 
-/** Topics of calls between nodes. */
-const VERIFY_TOPIC = 'replicas.verify'
-const DIFFERENCES_TOPIC = 'replicas.differences'
+const VERIFY_TOPIC = {
+  name: 'replicas.verify',
+  request: { partition: is.count, fromHash: is.number },
+  reply: { nextHash: is.number, entries: is.number, replicas: is.count, differing: is.texts },
+}
+const DIFFERENCE = {
+  partition: is.count,
+  nodeIds: is.texts,
+  foundBy: is.text,
+  keptNodeId: is.optional(is.text),
+}
+const DIFFERENCES_TOPIC = {
+  name: 'replicas.differences',
+  request: {},
+  reply: { differences: is.listOf(is.recordOf(DIFFERENCE)) },
+}
 /** After this time, a step of `cluster verify` replies instead of comparing another range of keys. */
 const STEP_MS = 200
 const VERIFY_OPTIONS = { timeoutMs: 4000 }
@@ -43,7 +57,7 @@ export class ReplicaChecks implements NodeModule {
 
   start(): void {
     const { calls } = this.#node.control
-    calls.serve(VERIFY_TOPIC, (request) => this.#verifyAsPrimary(request as VerifyReplicasRequest))
+    calls.serve(VERIFY_TOPIC, (request) => this.#verifyAsPrimary(request))
     calls.serve(DIFFERENCES_TOPIC, async () => ({ differences: this.#currentDifferences() }))
   }
 
@@ -73,9 +87,9 @@ export class ReplicaChecks implements NodeModule {
 
   /** Gathers the differences from all nodes that answer. Other checks report the nodes that do not answer. */
   async findings(topology: Topology): Promise<Finding[]> {
-    const fetchDifferences = (nodeId: string): Promise<Difference[]> =>
+    const fetchDifferences = (nodeId: string) =>
       this.#node.control.calls.call(nodeId, DIFFERENCES_TOPIC, {}, DIFFERENCES_OPTIONS).then(
-        (reply) => (reply as { differences: Difference[] }).differences,
+        (reply) => reply.differences,
         () => [],
       )
     const replies = topology.nodes
@@ -113,12 +127,7 @@ export class ReplicaChecks implements NodeModule {
     const primary = topology.nodes[topology.partitions[request.partition]?.primary ?? -1]
     if (primary === undefined)
       throw invalidArgument(`partition is ${request.partition}; give 0 to ${topology.partitions.length - 1}`)
-    return (await this.#node.control.calls.call(
-      primary.nodeId,
-      VERIFY_TOPIC,
-      request,
-      VERIFY_OPTIONS,
-    )) as VerifyReplicasReply
+    return this.#node.control.calls.call(primary.nodeId, VERIFY_TOPIC, request, VERIFY_OPTIONS)
   }
 
   async #verifyAsPrimary({ partition, fromHash }: VerifyReplicasRequest): Promise<VerifyReplicasReply> {
@@ -152,7 +161,7 @@ export class ReplicaChecks implements NodeModule {
    * Returns the differences that are still relevant, and forgets the others. A difference found by `cluster verify` is
    * not repaired automatically, so it stays as long as the differing process is in the in-sync set.
    */
-  #currentDifferences(): Difference[] {
+  #currentDifferences(): is.Shaped<typeof DIFFERENCE>[] {
     const { ports, control } = this.#node
     const { nodes = [], partitions = [] } = control.topology ?? {}
     for (const [name, { foundBy, atMs, partition, incarnations }] of this.#differences) {

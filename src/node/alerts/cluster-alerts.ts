@@ -11,6 +11,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { oneOf } from '../../kernel/option-checks.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { ALERT_METRICS, type AlertRule, alertProblem, alertsOf } from '../../topology/alerts.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -21,18 +22,17 @@ import { reportEvent } from '../events/report.ts'
 import { linksOf, SiteWatch } from '../events/site-watch.ts'
 import type { VitalSigns } from '../events/vital-signs.ts'
 import type { NodeContext } from '../node-context.ts'
-import { AlertJudge, type AlertNotice, type FiringAlert } from './alert-judge.ts'
-import { measurementOf, type Reading, RegionRates } from './readings.ts'
+import { AlertJudge, type AlertNotice } from './alert-judge.ts'
+import { isReading, measurementOf, type Reading, RegionRates } from './readings.ts'
 import type { Webhook } from './webhook.ts'
 
 export const ALERTS_MS = 2000
-const TOPIC = 'alerts'
+const isFiringAlert = is.recordOf({ name: is.text, sinceMs: is.number, message: is.text })
+const STATE = { version: is.count, firing: is.listOf(isFiringAlert) }
+const TOPIC = { name: 'alerts', request: STATE, reply: { state: is.recordOf(STATE), reading: isReading } }
 const TIMEOUT_MS = 1500
 
-interface FiringState {
-  readonly version: number
-  readonly firing: readonly FiringAlert[]
-}
+type FiringState = is.Shaped<typeof STATE>
 
 export class ClusterAlerts implements Partial<api.AdminApi> {
   readonly #node: NodeContext
@@ -60,22 +60,15 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     this.#webhook = webhook
     this.#sites = new SiteWatch(node.ports)
     node.control.calls.serve(TOPIC, async (state) => {
-      // The cast is safe, because only `#pollNodes` on a node of this cluster makes this call.
-      this.#adoptIfNewer(state as FiringState)
-      const { options, memory } = node
-      const nodeFields = {
-        nodeId: options.nodeId,
-        memory: memory.usedShare(node.dataPlane?.engine.reusableBytes),
+      this.#adoptIfNewer(state)
+      const reading = {
+        nodeId: node.options.nodeId,
+        memory: node.memory.usedShare(node.dataPlane?.engine.reusableBytes),
+        ...vitals.lags,
+        regions: this.#latestRates,
+        sites: this.#sites.recent,
       }
-      return {
-        state: this.#state,
-        reading: {
-          ...nodeFields,
-          ...vitals.lags,
-          regions: this.#latestRates,
-          sites: this.#sites.recent,
-        } satisfies Reading,
-      }
+      return { state: this.#state, reading }
     })
   }
 
@@ -207,10 +200,8 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
           .call(nodeId, TOPIC, this.#state, { timeoutMs: TIMEOUT_MS })
           .catch(() => undefined)
         if (reply === undefined) return this.#readings.get(nodeId) ?? []
-        // The cast is safe, because the reply comes from the handler that the constructor registers.
-        const { state, reading } = reply as { state: FiringState; reading: Reading }
-        this.#adoptIfNewer(state)
-        return reading
+        this.#adoptIfNewer(reply.state)
+        return reply.reading
       })
     const readings = (await Promise.all(pendingReadings)).flat()
     this.#readings = new Map(readings.map((reading) => [reading.nodeId, reading]))
@@ -218,6 +209,6 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
   }
 
   #adoptIfNewer(state: FiringState): void {
-    if (state.version > this.#state.version && Array.isArray(state.firing)) this.#state = state
+    if (state.version > this.#state.version) this.#state = state
   }
 }

@@ -3,6 +3,7 @@
  * value that an alert compares with its threshold (`Measurement`).
  */
 
+import * as is from '../../kernel/shapes.ts'
 import type { SiteLink } from '../../observability/cluster/site-links.ts'
 import type { AlertRule } from '../../topology/alerts.ts'
 import type { Topology } from '../../topology/topology.ts'
@@ -25,6 +26,17 @@ export interface Reading {
   /** The replication links from other clusters (sites), with their counts of the last minute. */
   readonly sites?: readonly SiteLink[]
 }
+
+const isRates = is.recordOf({ name: is.text, hits: is.figure, misses: is.figure, evictions: is.figure })
+const LINK_FIGURES = { lagMs: is.figure, gaps: is.figure, conflicts: is.figure, dropped: is.figure }
+export const isReading: is.Check<Reading> = is.recordOf<Reading>({
+  nodeId: is.text,
+  memory: is.figure,
+  replicationLag: is.figure,
+  eventLoopLag: is.figure,
+  regions: is.listOf(isRates),
+  sites: is.optional(is.listOf(is.recordWith<SiteLink>({ region: is.text, site: is.text, ...LINK_FIGURES }))),
+})
 
 export interface Measurement {
   readonly value: number

@@ -6,10 +6,12 @@
  * Nothing is sent until somebody asks. Nodes of earlier releases do not know the call, and are left out.
  */
 
+import type { Topic } from '../../control/node-calls.ts'
 import { type Finding, messageOf } from '../../control/rebalance/findings.ts'
 import { checkMoves } from '../../control/rebalance/move-check.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { StartObstacle } from '../../kernel/start-obstacle.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
@@ -27,8 +29,18 @@ import type { DiskWatch } from './disk-watch.ts'
 import { DuplicateWatch } from './duplicate-watch.ts'
 import { isStray, refusalFindings, startObstacle, strayFindings } from './start-obstacle.ts'
 
-/** The topic of the call between nodes. */
-const CONDITION_TOPIC = 'condition'
+const CONDITION_TOPIC: Topic<{ probe: boolean }, ConditionReport> = {
+  name: 'condition',
+  request: { probe: is.flag },
+  reply: {
+    diskFailure: is.optional(is.text),
+    obstacle: is.optional(is.text),
+    duplicates: is.listOf(is.recordOf({ nodeId: is.text, addresses: is.texts })),
+    unheard: is.texts,
+    unsteady: is.texts,
+    proxies: is.optional(is.listOf(is.recordOf({ host: is.text, commands: is.texts }))),
+  },
+}
 const PROXIES_MAX = 100
 const TIMEOUT_MS = 1000
 /** The timeout of a report without a disk probe. It is short, because many commands wait for it through `status`. */
@@ -75,8 +87,8 @@ export class NodeConditions implements NodeModule {
   }
 
   start(): void {
-    this.#node.control.calls.serve(CONDITION_TOPIC, async (request) => {
-      if ('probe' in request && request.probe === true) await this.#probeDisk()
+    this.#node.control.calls.serve(CONDITION_TOPIC, async ({ probe }) => {
+      if (probe) await this.#probeDisk()
       return this.#report()
     })
   }
@@ -167,8 +179,8 @@ export class NodeConditions implements NodeModule {
       [...new Set(nodeIds)].sort().map(async (nodeId) => {
         const reply = await this.#node.control.calls
           .call(nodeId, CONDITION_TOPIC, { probe }, options)
-          .catch(() => ({}))
-        return isReport(reply) ? [[nodeId, reply] as const] : []
+          .catch(() => undefined)
+        return reply === undefined ? [] : [[nodeId, reply] as const]
       }),
     )
     return new Map(answers.flat())
@@ -224,14 +236,4 @@ export class NodeConditions implements NodeModule {
     const alive = this.#node.admin.members().filter(({ liveness }) => liveness === 'alive')
     return (nodeId) => alive.some((member) => member.nodeId === nodeId)
   }
-}
-
-function isReport(reply: object): reply is ConditionReport {
-  const { duplicates, unheard, unsteady } = reply as Partial<ConditionReport>
-  return (
-    Array.isArray(unheard) &&
-    Array.isArray(unsteady) &&
-    Array.isArray(duplicates) &&
-    duplicates.every((duplicate) => Array.isArray(duplicate?.addresses))
-  )
 }

@@ -31,7 +31,7 @@ import type { NodeContext } from '../node-context.ts'
 import { diagnose } from './diagnosis.ts'
 import { openProblems } from './failures.ts'
 import { sumLoads, unpackLoad } from './load-history.ts'
-import { DASHBOARD_TOPIC, KEYS_MAX, type ReportRequest, type Reports, ROWS_MAX } from './node-reports.ts'
+import { KEYS_MAX, type ReportRequest, type Reports, ROWS_MAX, topicOf } from './node-reports.ts'
 import { movesOf, partitionsOf } from './ring-view.ts'
 import { type Answer, SharedAnswers } from './shared-answers.ts'
 
@@ -248,10 +248,7 @@ export class ClusterViews {
     const nodes = requireTopology(admin).nodes.filter(({ state }) => state !== 'gone')
     const fetchReport = async (nodeId: string): Promise<Reports[Report]> => {
       const request: ReportRequest = { report, token: callers.tokensOf(identity)().token, address, ...query }
-      // The cast is safe, because NodeReports answers with the requested kind of report.
-      return (await control.calls.call(nodeId, DASHBOARD_TOPIC, request, {
-        timeoutMs: TIMEOUT_MS,
-      })) as Reports[Report]
+      return control.calls.call(nodeId, topicOf(report), request, { timeoutMs: TIMEOUT_MS })
     }
     const answers = await Promise.all(
       nodes.map(async ({ nodeId }) => {

@@ -3,7 +3,10 @@
  * While no dashboard is open, the only work is to sample the metrics every STEP_MS for the load history.
  */
 
+import type { Topic } from '../../control/node-calls.ts'
+import { CacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 import type { MetricName } from '../../observability/metrics.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
@@ -13,9 +16,6 @@ import { type NodeLoad, type RegionLoad, STEP_MS } from '../../wire/services/das
 import type { NodeContext } from '../node-context.ts'
 import { type Failures, failuresIn } from './failures.ts'
 import { LoadHistory, type PackedHistory, type RegionCounts, sumLoads } from './load-history.ts'
-
-/** The topic of the calls between nodes. */
-export const DASHBOARD_TOPIC = 'dashboard'
 
 export interface Summary extends Failures {
   /** The node's release. Releases before 1.0.0 do not send it. */
@@ -39,13 +39,51 @@ export interface Reports {
 }
 
 export interface ReportRequest {
-  readonly report: keyof Reports
+  /** A key of `Reports`, or a report of a later release. */
+  readonly report: string
   /** A token with which the asking node vouches for the user of the dashboard. */
   readonly token: string
   readonly address: string
   /** `afterMs` and `regions` select the data of the `history` report. Other reports ignore them. */
   readonly afterMs?: number
   readonly regions?: readonly string[]
+}
+
+/** The reports are only displayed, so they are checked down to the lists and objects that the views walk through. */
+const isRows = <Row>(shape: Partial<is.Shape<NoInfer<Row>>> = {}) => is.listOf(is.recordWith<Row>(shape))
+const REPLIES: { readonly [Report in keyof Reports]: is.Shape<Reports[Report]> } = {
+  summary: {
+    version: is.optional(is.text),
+    url: is.optional(is.text),
+    load: is.recordWith({}),
+    regions: isRows({ name: is.text, load: is.recordWith({}) }),
+    families: is.optional(isRows({ samples: isRows({ labels: is.recordWith({}) }) })),
+    problems: isRows({ commands: is.texts }),
+    backupCreatedMs: is.optional(is.number),
+  },
+  history: { firstStep: is.integer, loads: is.listOf(is.listOf(is.listOf(is.figure))) },
+  hot: { nodeId: is.text, keys: isRows() },
+  big: { nodeId: is.text, keys: isRows(), searching: is.flag, ageMs: is.figure },
+  slow: { nodeId: is.text, calls: isRows() },
+  clients: { nodeId: is.text, clients: isRows(), total: is.number },
+  curves: { nodeId: is.text, curves: isRows({ gains: is.listOf(is.figure) }) },
+  events: { events: isRows() },
+}
+const TOPIC: Topic<ReportRequest, object> = {
+  name: 'dashboard',
+  request: {
+    report: is.text,
+    token: is.text,
+    address: is.text,
+    afterMs: is.optional(is.number),
+    regions: is.optional(is.texts),
+  },
+  reply: {},
+}
+
+/** Returns the topic of the call between nodes, with the reply of this report. */
+export function topicOf<Report extends keyof Reports>(report: Report): Topic<ReportRequest, Reports[Report]> {
+  return { ...TOPIC, reply: REPLIES[report] }
 }
 
 /** With these limits a reply fits into a call between nodes. */
@@ -74,8 +112,7 @@ export class NodeReports {
   }
 
   start(): void {
-    // The cast is safe, because only nodes of the cluster make these calls.
-    this.#node.control.calls.serve(DASHBOARD_TOPIC, (request) => this.#answer(request as ReportRequest))
+    this.#node.control.calls.serve(TOPIC, (request) => this.#answer(request))
     this.#scheduleSample()
   }
 
@@ -93,13 +130,8 @@ export class NodeReports {
     })
   }
 
-  async #answer({
-    report,
-    token,
-    address,
-    afterMs = 0,
-    regions = [],
-  }: ReportRequest): Promise<Reports[keyof Reports]> {
+  async #answer(request: ReportRequest): Promise<Reports[keyof Reports]> {
+    const { report, token, address, afterMs = 0, regions = [] } = request
     if (report === 'summary') return this.#summary()
     if (report === 'history') return this.#history.stepsAfter(afterMs, regions)
     const admin = this.#admin
@@ -121,6 +153,7 @@ export class NodeReports {
         return { events: newest.map((event) => ({ ...event, details: '' })) }
       }
     }
+    throw new CacheError('UNSUPPORTED', `there is no report ${report} in this release`)
   }
 
   #summary(): Summary {

@@ -6,14 +6,19 @@
  * decide only which event is raised. Without a note, a loss is reported.
  */
 
+import type { Topic } from '../../control/node-calls.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { DurableStore } from '../../kernel/storage/durable-store.ts'
 import { isUp } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeCore } from '../node-core.ts'
 
 const NOTE_KEY = 'node/last-stop'
-/** The call between nodes that asks for a `LastStop`. */
-export const LAST_STOP_TOPIC: string = 'lastStop'
+export const LAST_STOP_TOPIC: Topic<object, LastStop> = {
+  name: 'lastStop',
+  request: {},
+  reply: { incarnation: is.optional(is.text) },
+}
 const CALL_TIMEOUT_MS = 5000
 
 export interface LastStop {

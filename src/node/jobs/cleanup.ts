@@ -4,16 +4,15 @@
  * during the scan is left for the next run.
  */
 
-import type { CallHandler } from '../../control/node-calls.ts'
+import type { NodeCalls } from '../../control/node-calls.ts'
 import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
 import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
-
-export const CLEANUP = 'cleanup'
+import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS } from './fan-out.ts'
 
 interface CleanupSpec {
   readonly olderThanMs: number
@@ -27,24 +26,22 @@ interface CleanupPorts {
   plane(): DataPlane | undefined
 }
 
-interface CleanupRequest {
-  readonly beforeMs: number
-  readonly regions: readonly string[]
-  readonly isDryRun: boolean
-  readonly state?: ScanState
-}
-
-interface ScanState {
+const isScanState = is.recordOf({
   /** The scan continues at this partition and `hash`. */
-  readonly partition: number
-  readonly hash: number
+  partition: is.count,
+  hash: is.number,
   /** `seen` and `removed` count entries, and `skipped` counts partitions. */
-  readonly seen: number
-  readonly removed: number
-  readonly skipped: number
+  seen: is.count,
+  removed: is.count,
+  skipped: is.count,
+})
+const TOPIC = {
+  name: 'cleanup',
+  request: { beforeMs: is.figure, regions: is.texts, isDryRun: is.flag, state: is.optional(isScanState) },
+  reply: { isDone: is.flag, state: isScanState },
 }
 
-const INITIAL_STATE: ScanState = { partition: 0, hash: 0, seen: 0, removed: 0, skipped: 0 }
+const INITIAL_STATE = { partition: 0, hash: 0, seen: 0, removed: 0, skipped: 0 }
 const HASH_END = 2 ** 32
 /** Each removal takes time on the followers too, so the job pauses after this many, also on an idle node. */
 const REMOVALS_PER_PAUSE = 256
@@ -52,7 +49,7 @@ const REMOVAL_PAUSE_MS = 5
 
 export function cleanupJob(ports: FanOutPorts, clock: Clock): JobKind {
   return {
-    kind: CLEANUP,
+    kind: TOPIC.name,
     async run(context: JobContext): Promise<string> {
       const { olderThanMs, regions } = cleanupSpec(context.spec)
       const { isDryRun } = context
@@ -64,11 +61,7 @@ export function cleanupJob(ports: FanOutPorts, clock: Clock): JobKind {
           'UNKNOWN_REGION',
           `there is no region ${unknownRegion}; there are ${regionNames.join(', ')}`,
         )
-      const statesByNode = await runOnEachNode<ScanState>(ports, context, CLEANUP, {
-        beforeMs,
-        regions,
-        isDryRun,
-      })
+      const statesByNode = await runOnEachNode(ports, context, TOPIC, { beforeMs, regions, isDryRun })
       const sum = { seen: 0, removed: 0, skipped: 0 }
       for (const { seen, removed, skipped } of statesByNode.values()) {
         sum.seen += seen
@@ -83,10 +76,9 @@ export function cleanupJob(ports: FanOutPorts, clock: Clock): JobKind {
   }
 }
 
-/** Creates the handler that cleans this node's partitions. The node that runs the job calls it. */
-export function cleanupHandler({ clock, work, plane }: CleanupPorts): CallHandler {
-  return async (request, signal): Promise<WorkReply<ScanState>> => {
-    const { beforeMs, regions, isDryRun, state = INITIAL_STATE } = request as CleanupRequest
+/** Serves the call that cleans this node's partitions. The node that runs the job makes that call. */
+export function serveCleanup(calls: NodeCalls, { clock, work, plane }: CleanupPorts): void {
+  calls.serve(TOPIC, async ({ beforeMs, regions, isDryRun, state = INITIAL_STATE }, signal) => {
     const { engine, replicator, topology } = plane() ?? throwNotReady()
     const regionIds = new Set(
       topology.regions
@@ -123,7 +115,7 @@ export function cleanupHandler({ clock, work, plane }: CleanupPorts): CallHandle
       }
     }
     return { isDone: true, state: { partition: 0, hash: 0, seen, removed, skipped } }
-  }
+  })
 }
 
 function cleanupSpec(spec: JobSpec): CleanupSpec {

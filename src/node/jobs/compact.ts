@@ -4,29 +4,27 @@
  * compacts on each node where they exceed a configured share, and also releases the emptied segments.
  */
 
-import type { CallHandler } from '../../control/node-calls.ts'
+import type { NodeCalls } from '../../control/node-calls.ts'
 import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import { STEP_BYTES, type WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
+import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS } from './fan-out.ts'
 
-export const COMPACT = 'compact'
-
-interface CompactRequest {
-  readonly threshold: number
-  readonly isDryRun: boolean
-  readonly state?: CompactState
-}
-
-interface CompactState {
-  readonly deadBytesBefore: number
-  readonly deadBytes: number
-  readonly logBytesBefore: number
-  readonly logBytes: number
+const STATE = {
+  deadBytesBefore: is.number,
+  deadBytes: is.number,
+  logBytesBefore: is.number,
+  logBytes: is.number,
   /** Whether the dead bytes exceeded the threshold when the job began. */
-  readonly isWorking: boolean
+  isWorking: is.flag,
+}
+const TOPIC = {
+  name: 'compact',
+  request: { threshold: is.number, isDryRun: is.flag, state: is.optional(is.recordOf(STATE)) },
+  reply: { isDone: is.flag, state: is.recordOf(STATE) },
 }
 
 /** Compaction continues down to this fraction of the threshold, so that the next writes stay below the threshold. */
@@ -34,25 +32,25 @@ const TARGET_FRACTION = 0.5
 
 export function compactJob(ports: FanOutPorts): JobKind {
   return {
-    kind: COMPACT,
+    kind: TOPIC.name,
     async run(context: JobContext): Promise<string> {
       const threshold = thresholdOf(context.spec)
       const { isDryRun } = context
-      const statesByNode = await runOnEachNode<CompactState>(ports, context, COMPACT, { threshold, isDryRun })
+      const statesByNode = await runOnEachNode(ports, context, TOPIC, { threshold, isDryRun })
       const texts = [...statesByNode].map(([nodeId, state]) => `${nodeId} ${textOf(state, isDryRun)}`)
       return texts.join('; ')
     },
   }
 }
 
-/** Creates the handler that compacts this node's memory. The node that runs the job calls it. */
-export function compactHandler(
+/** Serves the call that compacts this node's memory. The node that runs the job makes that call. */
+export function serveCompaction(
+  calls: NodeCalls,
   clock: Clock,
   work: WorkScheduler,
   plane: () => DataPlane | undefined,
-): CallHandler {
-  return async (request, signal): Promise<WorkReply<CompactState>> => {
-    const { threshold, isDryRun, state } = request as CompactRequest
+): void {
+  calls.serve(TOPIC, async ({ threshold, isDryRun, state }, signal) => {
     const engine = plane()?.engine
     if (engine === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
     const deadRatio = (): number => engine.deadBytes / Math.max(1, engine.stats.logBytes)
@@ -61,29 +59,22 @@ export function compactHandler(
       logBytesBefore: engine.stats.logBytes,
       isWorking: deadRatio() > threshold,
     }
-    const { deadBytesBefore, logBytesBefore } = initialState
-    let isDone = isDryRun || !initialState.isWorking
+    const { deadBytesBefore, logBytesBefore, isWorking } = initialState
+    let isDone = isDryRun || !isWorking
     const untilMs = clock.monotonicMs() + WORK_SLICE_MS
     while (!isDone && clock.monotonicMs() < untilMs && !signal.aborted) {
       if (work.isSliceOver()) await work.turn('compaction')
       isDone = engine.compact(STEP_BYTES) === 0 || deadRatio() <= threshold * TARGET_FRACTION
     }
     // The engine keeps emptied segments for later writes. Unless they are released, the job may free no memory.
-    if (initialState.isWorking && !isDryRun) engine.releaseIdle()
+    if (isWorking && !isDryRun) engine.releaseIdle()
     const { deadBytes } = engine
     const { logBytes } = engine.stats
-    const newState = {
-      deadBytesBefore,
-      logBytesBefore,
-      deadBytes,
-      logBytes,
-      isWorking: initialState.isWorking,
-    }
-    return { isDone, state: newState }
-  }
+    return { isDone, state: { deadBytesBefore, logBytesBefore, deadBytes, logBytes, isWorking } }
+  })
 }
 
-function textOf(state: CompactState, isDryRun: boolean): string {
+function textOf(state: is.Shaped<typeof STATE>, isDryRun: boolean): string {
   const { deadBytesBefore, logBytesBefore, deadBytes, logBytes, isWorking } = state
   const initialPercent = percent(deadBytesBefore, logBytesBefore)
   if (!isWorking) return `${initialPercent} dead: nothing to do`

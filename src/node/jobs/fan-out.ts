@@ -9,19 +9,18 @@
  * If a node fails, the other nodes still complete their work, and the final error names the failed node.
  */
 
-import type { NodeCalls } from '../../control/node-calls.ts'
+import type { NodeCalls, Topic } from '../../control/node-calls.ts'
 import type { JobContext } from '../../jobs/job-kind.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 
-/** A node's reply about its share of the work. `state` is passed back to it with the next call. */
-export interface WorkReply<State> {
-  /** The node's share is complete. */
-  readonly isDone: boolean
-  readonly state: State
-}
+/** A node replies whether its share of the work is complete. `state` is passed back to it with the next call. */
+type WorkTopic<Request, State> = Topic<
+  Request & { state?: State | undefined },
+  { isDone: boolean; state: State }
+>
 
 export interface FanOutPorts {
   readonly calls: NodeCalls
@@ -45,11 +44,11 @@ const TAKEOVER_WAIT_MS = 1500
  * @returns the result of each node
  * @throws CacheError of the first node that failed, after all others have finished; ABORTED
  */
-export async function runOnEachNode<State extends object>(
+export async function runOnEachNode<Request, State>(
   ports: FanOutPorts,
   context: JobContext,
-  topic: string,
-  request: object,
+  topic: WorkTopic<Request, State>,
+  request: Request,
 ): Promise<ReadonlyMap<string, State>> {
   for (let round = 1; ; round++) {
     const states = new Map<string, State>()
@@ -60,7 +59,7 @@ export async function runOnEachNode<State extends object>(
     for (const [done, nodeId] of nodes.entries()) {
       context.report({ done, total: nodes.length, text: nodeId })
       try {
-        states.set(nodeId, await callUntilDone<State>(ports, context, nodeId, topic, request))
+        states.set(nodeId, await callUntilDone(ports, context, nodeId, topic, request))
       } catch (error) {
         const failure = toCacheError(error)
         if (context.signal.aborted) throw failure
@@ -85,20 +84,19 @@ export async function runOnEachNode<State extends object>(
  * Calls a node until its share is complete. Retries for a while if it does not answer, but not once it is declared
  * dead.
  */
-async function callUntilDone<State extends object>(
+async function callUntilDone<Request, State>(
   ports: FanOutPorts,
   { signal, check }: JobContext,
   nodeId: string,
-  topic: string,
-  request: object,
+  topic: WorkTopic<Request, State>,
+  request: Request,
 ): Promise<State> {
   let state: State | undefined
   for (let tries = 0; ; ) {
     check()
     try {
-      const requestWithState = { ...request, state }
       const callOptions = { timeoutMs: CALL_TIMEOUT_MS, signal }
-      const reply = (await ports.calls.call(nodeId, topic, requestWithState, callOptions)) as WorkReply<State>
+      const reply = await ports.calls.call(nodeId, topic, { ...request, state }, callOptions)
       if (reply.isDone) return reply.state
       state = reply.state
       tries = 0

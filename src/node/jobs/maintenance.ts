@@ -2,8 +2,8 @@
 
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
-import { CLEANUP, cleanupHandler, cleanupJob } from './cleanup.ts'
-import { COMPACT, compactHandler, compactJob } from './compact.ts'
+import { cleanupJob, serveCleanup } from './cleanup.ts'
+import { compactJob, serveCompaction } from './compact.ts'
 import { rebalanceJob } from './rebalance-job.ts'
 
 export function maintenanceModule(node: NodeContext): NodeModule {
@@ -14,8 +14,8 @@ export function maintenanceModule(node: NodeContext): NodeModule {
   const plane = () => node.dataPlane
   return {
     start: () => {
-      calls.serve(CLEANUP, cleanupHandler({ clock, work, plane }))
-      calls.serve(COMPACT, compactHandler(clock, work, plane))
+      serveCleanup(calls, { clock, work, plane })
+      serveCompaction(calls, clock, work, plane)
       jobs.register(cleanupJob({ calls, scheduler, topology }, clock))
       jobs.register(compactJob({ calls, scheduler, topology }))
       jobs.register(rebalanceJob({ topology, submit: (change) => control.submit(change) }))

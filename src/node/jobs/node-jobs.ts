@@ -11,6 +11,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { Observer } from '../../observability/observer.ts'
 import { isSameDefinition, wrongDefinition } from '../../topology/apply-jobs.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
@@ -63,7 +64,11 @@ export interface RunRequest {
 }
 
 const SUBMIT_ATTEMPTS_MAX = 5
-const PROGRESS_TOPIC = 'progress'
+const PROGRESS_TOPIC = {
+  name: 'progress',
+  request: { job: is.text },
+  reply: { progress: is.optional(is.recordOf({ done: is.figure, total: is.figure, text: is.text })) },
+}
 const PROGRESS_TIMEOUT_MS = 1000
 
 export class NodeJobs implements NodeModule {
@@ -104,10 +109,7 @@ export class NodeJobs implements NodeModule {
 
   /** Lets other nodes query the progress of the runs on this node. */
   start(): void {
-    this.calls.serve(PROGRESS_TOPIC, async (request) => {
-      const progress = this.#runner.progress(String((request as { job?: unknown }).job))
-      return progress === undefined ? {} : { progress }
-    })
+    this.calls.serve(PROGRESS_TOPIC, async ({ job }) => ({ progress: this.#runner.progress(job) }))
   }
 
   /** Adds a kind of work that this node can do. */
@@ -129,17 +131,9 @@ export class NodeJobs implements NodeModule {
    * Asks the owner of a run for its progress. Returns undefined if the owner reports no progress or does not answer.
    */
   async progressOf({ job, owner }: OpenRun): Promise<RunProgress | undefined> {
-    try {
-      const reply = await this.calls.call(
-        owner.nodeId,
-        PROGRESS_TOPIC,
-        { job },
-        { timeoutMs: PROGRESS_TIMEOUT_MS },
-      )
-      return (reply as { progress?: RunProgress }).progress
-    } catch {
-      return undefined
-    }
+    const options = { timeoutMs: PROGRESS_TIMEOUT_MS }
+    const reply = await this.calls.call(owner.nodeId, PROGRESS_TOPIC, { job }, options).catch(() => undefined)
+    return reply?.progress
   }
 
   onTopology(): void {

@@ -8,20 +8,20 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { everyAligned, type Timer } from '../../kernel/scheduler.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { BacklogLending } from '../../replication/log/backlog-lending.ts'
 import { isUp } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
-const TOPIC = 'backlog-needs'
+const NEEDS = {
+  hasLaggingFollower: is.flag,
+  /** The time since a client last watched this node, or null if none has. */
+  watchedAgoMs: is.nullable(is.number),
+}
+const TOPIC = { name: 'backlog-needs', request: {}, reply: NEEDS }
 const INTERVAL_MS = 500
 const TIMEOUT_MS = 2000
-
-interface BacklogNeeds {
-  readonly hasLaggingFollower: boolean
-  /** The time since a client last watched this node, or null if none has. */
-  readonly watchedAgoMs: number | null
-}
 
 export function backlogNeedsModule(node: NodeContext): NodeModule {
   let timer: Timer | undefined
@@ -42,7 +42,7 @@ export function backlogNeedsModule(node: NodeContext): NodeModule {
   }
 }
 
-function needsOf({ dataPlane, ports }: NodeContext): BacklogNeeds {
+function needsOf({ dataPlane, ports }: NodeContext): is.Shaped<typeof NEEDS> {
   if (dataPlane === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
   const { replicator } = dataPlane
   // Only its own watches count. A time that nodes passed back and forth would grow younger with each delay.
@@ -56,10 +56,10 @@ function needsOf({ dataPlane, ports }: NodeContext): BacklogNeeds {
 
 async function askPeers({ control, ports }: NodeContext, lending: BacklogLending): Promise<void> {
   const allowsLending = async (nodeId: string): Promise<boolean> => {
-    const needs = (await control.calls.call(nodeId, TOPIC, {}, { timeoutMs: TIMEOUT_MS })) as BacklogNeeds
+    const needs = await control.calls.call(nodeId, TOPIC, {}, { timeoutMs: TIMEOUT_MS })
     if (typeof needs.watchedAgoMs === 'number')
       lending.lastWatchedMs = Math.max(lending.lastWatchedMs, ports.clock.monotonicMs() - needs.watchedAgoMs)
-    return needs.hasLaggingFollower === false
+    return !needs.hasLaggingFollower
   }
   const peers =
     control.topology?.nodes.filter(({ state }, index) => index !== control.self && isUp(state)) ?? []

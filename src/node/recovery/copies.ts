@@ -1,19 +1,13 @@
 /** Reports a node's copies of partitions, and chooses the copies with which a forced recovery continues. */
 
-import {
-  COMPLETE_COPIES_TOPIC,
-  COPIES_TOPIC,
-  type CompleteCopies,
-  type CopiesReply,
-  type CopiesRequest,
-} from '../../control/copy-positions.ts'
+import { COMPLETE_COPIES_TOPIC, COPIES_TOPIC } from '../../control/copy-positions.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
 import type { ForceRecoveryReply } from '../../wire/services/admin.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
-/** Where the log of a copy ends. A tuple, since thousands are sent as JSON. */
-export type CopyPosition = readonly [epoch: number, sequence: number, source: 'memory' | 'snapshot']
+/** Where the log of a copy ends, and whether it is in `memory` or a `snapshot`. A tuple, since thousands are sent. */
+export type CopyPosition = readonly [epoch: number, sequence: number, source: string]
 
 /** Returns null if the node has no complete copy, and would therefore start the partition empty (R46). */
 export function copyOf(spares: SpareCopies, partition: number): CopyPosition | null {
@@ -25,29 +19,25 @@ export function copyOf(spares: SpareCopies, partition: number): CopyPosition | n
  * Reports this node's copies to other nodes, so that a partition that lost its majority starts over from the best copy.
  */
 export function copiesModule(node: NodeContext): NodeModule {
-  const reportCopies = async (request: object): Promise<CopiesReply> => {
-    const { from, to, withStops } = request as CopiesRequest
-    const { incarnation, dataPlane } = node
-    const copies = dataPlane?.topology.partitions.slice(from, to).flatMap((_, i) => {
-      const copy = dataPlane.replicator.spares.copyOf(from + i)
-      if (copy === undefined) return []
-      const { epoch, sequence, stop } = copy
-      const stoppedBy = withStops && stop && { incarnation: stop.incarnation, members: stop.members }
-      return { partition: from + i, epoch, sequence, ...(stoppedBy && { stoppedBy }) }
+  const start = (): void => {
+    node.control.calls.serve(COPIES_TOPIC, async ({ from, to, withStops }) => {
+      const { incarnation, dataPlane } = node
+      const copies = dataPlane?.topology.partitions.slice(from, to).flatMap((_, i) => {
+        const copy = dataPlane.replicator.spares.copyOf(from + i)
+        if (copy === undefined) return []
+        const { epoch, sequence, stop } = copy
+        const stoppedBy = withStops && stop && { incarnation: stop.incarnation, members: stop.members }
+        return { partition: from + i, epoch, sequence, ...(stoppedBy && { stoppedBy }) }
+      })
+      return { incarnation, copies: copies ?? [] }
     })
-    return { incarnation, copies: copies ?? [] }
+    node.control.calls.serve(COMPLETE_COPIES_TOPIC, async ({ copies }) => {
+      for (const copy of copies)
+        node.dataPlane?.replicator.spares.confirm(copy.partition, copy, copy.partitionEpoch)
+      return {}
+    })
   }
-  const markComplete = async (request: object): Promise<object> => {
-    for (const copy of (request as CompleteCopies).copies)
-      node.dataPlane?.replicator.spares.confirm(copy.partition, copy, copy.partitionEpoch)
-    return {}
-  }
-  return {
-    start() {
-      node.control.calls.serve(COPIES_TOPIC, reportCopies)
-      node.control.calls.serve(COMPLETE_COPIES_TOPIC, markComplete)
-    },
-  }
+  return { start }
 }
 
 /**
@@ -56,7 +46,7 @@ export function copiesModule(node: NodeContext): NodeModule {
  * @param copiesBySurvivor the copies, indexed by surviving node and then by partition
  * @returns in `newPrimaries`, the index of the survivor that becomes the new primary of each partition
  */
-export function bestCopies(copiesBySurvivor: readonly (readonly (CopyPosition | null)[])[]): {
+export function bestCopies(copiesBySurvivor: readonly (readonly (CopyPosition | null | undefined)[])[]): {
   readonly newPrimaries: number[]
   readonly counts: Omit<ForceRecoveryReply, 'survivors' | 'lost'>
 } {

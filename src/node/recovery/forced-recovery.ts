@@ -10,6 +10,7 @@
  *    (control/recovery/lineage.ts).
  */
 
+import type { Topic } from '../../control/node-calls.ts'
 import { ownLevels } from '../../control/node-options.ts'
 import {
   acceptedSettings,
@@ -20,6 +21,7 @@ import {
 import { lineageOf } from '../../control/recovery/lineage.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { randomHex } from '../../kernel/random.ts'
+import * as is from '../../kernel/shapes.ts'
 import { SELF_FENCING_AFTER_MS } from '../../kernel/timing/failure-times.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
 import { isInLevel } from '../../topology/feature-levels/features.ts'
@@ -27,31 +29,48 @@ import { majorityOf, type Topology } from '../../topology/topology.ts'
 import type { AdminApi, ForceRecoveryReply, ForceRecoveryRequest } from '../../wire/services/admin.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
-import { bestCopies, type CopyPosition, copyOf } from './copies.ts'
+import { bestCopies, copyOf } from './copies.ts'
 
 export interface ForcedRecoveryPorts {
   /** Whether the node is still loading its snapshots. */
   isLoading(): boolean
 }
 
-interface SurveyReply {
-  readonly node: Survivor
-  readonly hasMajority: boolean
-  /** The encoded changes of settings that the node has voted for, but that its topology does not contain yet. */
-  readonly settings: string | undefined
-  /** The node's copy of each partition, or null where it has no copy. */
-  readonly copies: readonly (CopyPosition | null)[]
+const isSurvivor = is.recordWith<Survivor>({
+  nodeId: is.text as is.Check<Survivor['nodeId']>,
+  incarnation: is.text as is.Check<Survivor['incarnation']>,
+  diskId: is.text,
+  address: is.text,
+  zone: is.text,
+  weight: is.number,
+})
+const SURVEY_TOPIC = {
+  name: 'recovery.survey',
+  /** `from` is the first partition of the page. */
+  request: { epoch: is.count, from: is.count },
+  reply: {
+    node: isSurvivor,
+    hasMajority: is.flag,
+    /** The encoded changes of settings that the node has voted for, but that its topology does not contain yet. */
+    settings: is.optional(is.text),
+    /** The node's copy of each partition, or null where it has no copy. */
+    copies: is.listOf(is.nullable(is.tupleOf(is.number, is.number, is.text))),
+  },
 }
+type SurveyReply = is.Shaped<typeof SURVEY_TOPIC.reply>
 
-interface SurveyRequest {
-  readonly epoch: number
-  /** The first partition of the page. */
-  readonly from: number
+const CHECK_DISK_TOPIC = { name: 'recovery.check', request: {}, reply: {} }
+const PREPARE_TOPIC: Topic<RecoveryPlan, object> = {
+  name: 'recovery.prepare',
+  request: {
+    epoch: is.count,
+    nonce: is.text,
+    survivors: (list): list is RecoveryPlan['survivors'] => is.listOf(isSurvivor)(list) && list.length > 0,
+    heirs: is.listOf(is.count),
+    settings: is.optional(is.text),
+  },
+  reply: {},
 }
-
-const SURVEY_TOPIC = 'recovery.survey'
-const CHECK_DISK_TOPIC = 'recovery.check'
-const PREPARE_TOPIC = 'recovery.prepare'
 /** Partitions per answer, so that it fits a call between nodes. */
 const PARTITIONS_PER_PAGE = 4096
 const CALL_OPTIONS = { timeoutMs: 2000 }
@@ -63,10 +82,9 @@ export class ForcedRecovery implements Partial<AdminApi> {
   constructor(node: NodeContext, ports: ForcedRecoveryPorts) {
     this.#node = node
     this.#ports = ports
-    // The casts hold because only `forceRecovery` of an admitted node sends these topics.
-    node.control.calls.serve(SURVEY_TOPIC, async (request) => this.#report(request as SurveyRequest))
+    node.control.calls.serve(SURVEY_TOPIC, async ({ epoch, from }) => this.#report(epoch, from))
     node.control.calls.serve(CHECK_DISK_TOPIC, () => this.#checkDisk())
-    node.control.calls.serve(PREPARE_TOPIC, async (plan) => this.#prepare(plan as RecoveryPlan))
+    node.control.calls.serve(PREPARE_TOPIC, async (plan) => this.#prepare(plan))
   }
 
   async forceRecovery({ dryRun }: ForceRecoveryRequest): Promise<ForceRecoveryReply> {
@@ -139,13 +157,7 @@ export class ForcedRecovery implements Partial<AdminApi> {
     let report: SurveyReply | undefined
     try {
       for (let from = 0; from < partitions.length; from += PARTITIONS_PER_PAGE) {
-        // The cast is safe, because the reply comes from `#report` on the other node.
-        const page = (await this.#node.control.calls.call(
-          nodeId,
-          SURVEY_TOPIC,
-          { epoch, from },
-          CALL_OPTIONS,
-        )) as SurveyReply
+        const page = await this.#node.control.calls.call(nodeId, SURVEY_TOPIC, { epoch, from }, CALL_OPTIONS)
         report = { ...page, copies: [...(report?.copies ?? []), ...page.copies] }
       }
       return report
@@ -158,7 +170,7 @@ export class ForcedRecovery implements Partial<AdminApi> {
     }
   }
 
-  #report({ epoch, from }: SurveyRequest): SurveyReply {
+  #report(epoch: number, from: number): SurveyReply {
     const { control, dataPlane, options } = this.#node
     if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
       throw new CacheError('UNSUPPORTED', 'the feature level is too low')

@@ -10,6 +10,7 @@
  */
 
 import { toCacheError } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
 import { isUp, type NodeRecord } from '../../topology/topology.ts'
 import type { Sighting, Target } from '../../wire/tunnel.ts'
@@ -19,8 +20,8 @@ export interface Way extends Sighting {
   readonly secondRelay?: NodeRecord
 }
 
-const TOPIC = 'reach'
-const INDIRECT_TOPIC = 'reach.other'
+const TOPIC = { name: 'reach', request: {}, reply: { isBusy: is.flag } }
+const INDIRECT_TOPIC = { name: 'reach.other', request: { nodeId: is.text }, reply: { isReached: is.flag } }
 /** The head start of the direct check, in case the link works again. */
 const INDIRECT_AFTER_MS = 200
 /** A shorter silence is a start or a stall, for which a tunnel should not keep a further hop. */
@@ -43,7 +44,7 @@ export class ReachChecks {
     if (isBusy === undefined) return
     node.control.calls.serve(TOPIC, async () => ({ isBusy: isBusy() }))
     node.control.calls.serve(INDIRECT_TOPIC, async (request) => {
-      const member = this.#members().find(({ nodeId }) => 'nodeId' in request && nodeId === request.nodeId)
+      const member = this.#members().find(({ nodeId }) => nodeId === request.nodeId)
       return {
         isReached: member !== undefined && !isBusy() && (await this.check(member)).reach === 'reached',
       }
@@ -105,8 +106,7 @@ export class ReachChecks {
       .filter((_, index) => (index + turn) % others.length < ASKED_MAX)
       .map(async (secondRelay): Promise<Way> => {
         const reply = await control.calls.call(secondRelay.nodeId, INDIRECT_TOPIC, { nodeId }, { timeoutMs })
-        const isReached = 'isReached' in reply && reply.isReached === true
-        return isReached ? { reach: 'reached', roundTripMs: 0, secondRelay } : Promise.reject()
+        return reply.isReached ? { reach: 'reached', roundTripMs: 0, secondRelay } : Promise.reject()
       })
   }
 
@@ -115,7 +115,7 @@ export class ReachChecks {
     const { clock, scheduler } = this.#node.ports
     const startMs = clock.monotonicMs()
     const reach = await this.#node.control.calls.call(nodeId, TOPIC, {}, { timeoutMs: TIMEOUT_MS }).then(
-      (reply) => ('isBusy' in reply && reply.isBusy === false ? 'reached' : 'silent'),
+      (reply) => (reply.isBusy ? 'silent' : 'reached'),
       (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? 'unsupported' : 'silent'),
     )
     if (reach !== 'silent') this.#silentSinceMs.delete(target)

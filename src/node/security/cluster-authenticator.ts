@@ -12,9 +12,10 @@
  */
 
 import { createHash } from 'node:crypto'
-import type { CallHandler, CallOptions } from '../../control/node-calls.ts'
+import type { CallHandler, NodeCalls, Topic } from '../../control/node-calls.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { Backoff } from '../../kernel/timing/backoff.ts'
 import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { Authenticator } from '../../security/authenticator.ts'
@@ -28,7 +29,7 @@ export interface ClusterAuthenticatorPorts {
   readonly own: Authenticator | undefined
   readonly nodeId: string
   topology(): Topology | undefined
-  call(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object>
+  readonly call: NodeCalls['call']
 }
 
 interface CachedIdentity {
@@ -36,7 +37,18 @@ interface CachedIdentity {
   readonly untilMs: number
 }
 
-export const IDENTIFY_TOPIC = 'identify'
+export const IDENTIFY_TOPIC: Topic<{ token: string }, Identity> = {
+  name: 'identify',
+  request: { token: is.text },
+  reply: {
+    name: is.text,
+    roles: is.texts,
+    // A token gives no other proof. Others are refused, because a proof may exempt a caller from checks.
+    proof: (proof) => proof === 'open' || proof === 'token',
+    expiresAtMs: is.optional((ms): ms is number => Number.isFinite(ms)),
+    credential: is.optional(is.text),
+  },
+}
 /** The timeout of the call to each node. It grows if no node has answered in time. */
 const TIMEOUT: Backoff = { firstMs: 1_000, maxMs: 4_000 }
 const CACHE_TTL_MS = 10_000
@@ -105,7 +117,7 @@ export class ClusterAuthenticator implements Authenticator {
     for (const nodeId of others) {
       const startMs = clock.monotonicMs()
       try {
-        const identity = readIdentity(await call(nodeId, IDENTIFY_TOPIC, { token }, { timeoutMs }))
+        const identity = await call(nodeId, IDENTIFY_TOPIC, { token }, { timeoutMs })
         this.#timeout.succeeded(clock.monotonicMs() - startMs)
         this.#preferredNodeId = nodeId
         return identity
@@ -138,34 +150,11 @@ export class ClusterAuthenticator implements Authenticator {
 }
 
 /** Serves the IDENTIFY calls of other nodes. @param own the authenticator of this node */
-export function identifyForOthers(own: Authenticator | undefined): CallHandler {
-  return async (request) => {
+export function identifyForOthers(own: Authenticator | undefined): CallHandler<{ token: string }, Identity> {
+  return async ({ token }) => {
     if (own === undefined) throw new CacheError('UNSUPPORTED', 'this node does not authenticate callers')
     if (own instanceof ClusterAuthenticator)
       throw new CacheError('UNAVAILABLE', 'this node delegates authentication to other nodes')
-    const { token } = request as { readonly token?: unknown }
-    if (typeof token !== 'string')
-      throw new CacheError('PROTOCOL_ERROR', 'the authentication request has no token')
     return own.identify({ address: '' }, token)
-  }
-}
-
-/** @throws CacheError PROTOCOL_ERROR */
-function readIdentity(reply: object): Identity {
-  const { name, roles, proof, expiresAtMs, credential } = reply as Partial<Identity>
-  const isValid =
-    typeof name === 'string' &&
-    Array.isArray(roles) &&
-    roles.every((role) => typeof role === 'string') &&
-    (proof === 'open' || proof === 'token') &&
-    (expiresAtMs === undefined || Number.isFinite(expiresAtMs)) &&
-    (credential === undefined || typeof credential === 'string')
-  if (!isValid) throw new CacheError('PROTOCOL_ERROR', 'the authentication reply has no valid identity')
-  return {
-    name,
-    roles,
-    proof,
-    ...(expiresAtMs === undefined ? {} : { expiresAtMs }),
-    ...(credential === undefined ? {} : { credential }),
   }
 }

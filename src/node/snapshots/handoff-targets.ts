@@ -9,17 +9,22 @@
  * Memory is bounded: each side has one entry for each partition, and the stopping node one for each other node.
  */
 
-import type { NodeCalls } from '../../control/node-calls.ts'
+import type { NodeCalls, Topic } from '../../control/node-calls.ts'
 import type { HandoffTarget } from '../../control/node-phases.ts'
 import { toCacheError } from '../../kernel/errors.ts'
+import * as is from '../../kernel/shapes.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { dataNodesOf, groupOfPartition } from '../../topology/placement/groups.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex } from '../../topology/topology.ts'
 
-export const OFFER_TOPIC: string = 'snapshots.offer'
+export const OFFER_TOPIC: Topic<Offer, OfferReply> = {
+  name: 'snapshots.offer',
+  request: { incarnation: is.text, partitions: is.pairs },
+  reply: { taken: is.listOf(is.count) },
+}
 
-export interface Offer {
+interface Offer {
   /** Identifies the process that is stopping. */
   readonly incarnation: string
   readonly partitions: readonly (readonly [partition: number, bytes: number])[]
@@ -124,8 +129,7 @@ export class HandoffTargets {
     const taken = await this.#calls
       .call(topology.nodes[node]?.nodeId ?? '', OFFER_TOPIC, offer, CALL_OPTIONS)
       .then(
-        // The cast is safe, because the reply comes from `HandoffReceiver`.
-        (reply) => (reply as OfferReply).taken,
+        (reply) => reply.taken,
         // UNSUPPORTED counts as a refusal: that node runs an earlier release, or has snapshots disabled.
         (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? [] : undefined),
       )

@@ -37,7 +37,7 @@ import type { SnapshotStore } from '../../snapshot/snapshot-store.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/peers/control-frames.ts'
 import type { NodeModule } from '../node-module.ts'
-import { HandoffReceiver, OFFER_TOPIC, type Offer } from './handoff-targets.ts'
+import { HandoffReceiver, OFFER_TOPIC } from './handoff-targets.ts'
 import { STOP_TIMEOUT_MS, waitWhileProgressing } from './last-snapshot.ts'
 import { ShutdownHandoff, type ShutdownHandoffPorts } from './shutdown-handoff.ts'
 import { untilSlotMs } from './snapshot-slots.ts'
@@ -144,7 +144,7 @@ export class NodeSnapshots implements NodeModule {
     this.#ports = ports
     const handoffReceiver = new HandoffReceiver()
     // The cast is safe, because only `HandoffTargets` makes this call.
-    ports.calls.serve(OFFER_TOPIC, async (offer) => handoffReceiver.answer(offer as Offer, ports.plane()))
+    ports.calls.serve(OFFER_TOPIC, async (offer) => handoffReceiver.answer(offer, ports.plane()))
   }
 
   /** Whether loading has ended, so that the node may ask to join the cluster. */

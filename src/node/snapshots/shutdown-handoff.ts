@@ -17,7 +17,12 @@
 
 import type { ControlPlane } from '../../control/control-plane.ts'
 import type { NodeCalls } from '../../control/node-calls.ts'
-import { type HandoffTarget, majorityStays, STOPPING_TOPIC } from '../../control/node-phases.ts'
+import {
+  type HandoffTarget,
+  majorityStays,
+  STOPPING_TOPIC,
+  type StopNotice,
+} from '../../control/node-phases.ts'
 import type { FullDataPlane } from '../../features/features.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
@@ -257,7 +262,7 @@ export class ShutdownHandoff {
     return others.length >= majorityOf(voters.length)
   }
 
-  async #notify(nodeId: string, incarnation: string, self: object): Promise<void> {
+  async #notify(nodeId: string, incarnation: string, self: StopNotice): Promise<void> {
     const { calls, clock } = this.#ports
     const peer = this.#peers.get(incarnation) ?? {
       isCallPending: false,
@@ -270,9 +275,9 @@ export class ShutdownHandoff {
     peer.isCallPending = true
     try {
       const reply = await calls.call(nodeId, STOPPING_TOPIC, self, { timeoutMs: SILENT_MS })
-      if ('incarnation' in reply && reply.incarnation !== incarnation) return
-      peer.isEarlierRelease = !('incarnation' in reply)
-      peer.isStopping = 'isStopping' in reply && reply.isStopping === true
+      if (reply.incarnation !== undefined && reply.incarnation !== incarnation) return
+      peer.isEarlierRelease = reply.incarnation === undefined
+      peer.isStopping = reply.isStopping
       peer.answeredMs = clock.monotonicMs()
     } catch (error) {
       if (toCacheError(error).code !== 'UNSUPPORTED') return

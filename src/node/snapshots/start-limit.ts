@@ -36,7 +36,7 @@ export function watchStartupDisk(limitMs: number, ports: StartLimitPorts, giveUp
     calls.call(nodeId, LOADING_TOPIC, {}, CALL_OPTIONS).catch(() => {})
     const reply = await calls.call(nodeId, STOPPING_TOPIC, {}, CALL_OPTIONS).catch(() => undefined)
     // STOPPING without arguments serves as a ping. The reply of an earlier release has no incarnation to compare.
-    if (reply !== undefined && (!('incarnation' in reply) || reply.incarnation === incarnation))
+    if (reply !== undefined && (reply.incarnation ?? incarnation) === incarnation)
       runningIncarnations.add(incarnation)
     else runningIncarnations.delete(incarnation)
   }

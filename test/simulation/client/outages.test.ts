@@ -210,5 +210,7 @@ describe('while the cluster has a majority', () => {
 /** Makes all nodes answer that they accept no tunnels, as those of earlier releases do. */
 function refuseRelays(cluster: TestCluster): void {
   for (const { core } of cluster.nodes)
-    core?.control.calls.serve('reach', () => Promise.reject(new CacheError('UNSUPPORTED', 'an unknown call')))
+    core?.control.calls.serve({ name: 'reach', request: {}, reply: {} }, () =>
+      Promise.reject(new CacheError('UNSUPPORTED', 'an unknown call')),
+    )
 }

@@ -215,7 +215,7 @@ describe('a client that cannot reach a healthy node', () => {
       if (core === undefined || nodeId === 'node-4' || nodeId === target.nodeId) continue
       const call = core.control.calls.call.bind(core.control.calls)
       vi.spyOn(core.control.calls, 'call').mockImplementation((...args) =>
-        args[1] === 'reach' ? silent() : call(...args),
+        args[1].name === 'reach' ? silent() : call(...args),
       )
     }
     cut()

@@ -86,7 +86,7 @@ it('a primary shrinks its backlog only after a stalled follower has caught up', 
 
 it('nodes keep their whole backlog while another node runs an older release', async () => {
   await start()
-  cluster.nodes[0]?.core?.control.calls.serve('backlog-needs', () =>
+  cluster.nodes[0]?.core?.control.calls.serve({ name: 'backlog-needs', request: {}, reply: {} }, () =>
     Promise.reject(new CacheError('UNSUPPORTED', 'old')),
   )
   await write(35)

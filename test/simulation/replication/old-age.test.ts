@@ -112,7 +112,7 @@ it('a retry from an expired session with many writes is refused until all nodes 
   }
   bench
     .node(2)
-    .core?.control.calls.serve('assumed-watermarks', () =>
+    .core?.control.calls.serve({ name: 'assumed-watermarks', request: {}, reply: {} }, () =>
       Promise.reject(new CacheError('UNSUPPORTED', 'an older release')),
     )
   expect(await retryTwice()).toBeNaN()

@@ -18,7 +18,7 @@ it('the coordinator assigns no new replicas to a hung node, even before that nod
     SINGLE_NODE,
     time,
     liveness,
-    new CopyPositions({ call: async () => ({}) }),
+    new CopyPositions({ call: () => Promise.reject() }),
     { isLinked: () => true, isHung: (nodeId) => isHung && nodeId === 'n2' },
     () => undefined,
   )
@@ -41,7 +41,7 @@ it('the coordinator recovers a lost partition only on a node known to be running
     { ...SINGLE_NODE, snapshots: { intervalMs: 1000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } },
     time,
     { verdict: () => 'alive', isProvenDead: () => false },
-    new CopyPositions({ call: async () => ({}) }),
+    new CopyPositions({ call: () => Promise.reject() }),
     { isLinked: () => true, isHung: () => false, runs: () => runs },
     () => undefined,
   )
@@ -63,6 +63,7 @@ it('the coordinator prefers a returned former primary to an empty node when reco
   })
   const nodes = before.nodes.map((node, i) => (i === 2 ? { ...node, state: 'failed' as const } : node))
   expect(
-    chooseStartOver({ ...before, nodes }, 0, [5, 0, 0], new CopyPositions({ call: async () => ({}) }))?.node,
+    chooseStartOver({ ...before, nodes }, 0, [5, 0, 0], new CopyPositions({ call: () => Promise.reject() }))
+      ?.node,
   ).toBe(0)
 })

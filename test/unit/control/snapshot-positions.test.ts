@@ -20,7 +20,7 @@ const away = (): boolean => false
 
 describe('CopyPositions', () => {
   it('returns the nodes with the newest log position, compared by epoch and then by sequence', () => {
-    const memories = new CopyPositions({ call: async () => ({}) })
+    const memories = new CopyPositions({ call: () => Promise.reject() })
     const topology = topologyOf('active', 'active', 'active')
     memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
     memories.recordReport('node-1', 'process-1', [{ partition: 7, epoch: 3, sequence: 5 }])
@@ -36,7 +36,7 @@ describe('CopyPositions', () => {
     const memories = new CopyPositions({
       async call(_nodeId, _topic, _request, { timeoutMs }) {
         if (timeoutMs < 3000) throw new CacheError('TIMEOUT', 'too slow')
-        return { incarnation: 'process-0', copies: [] }
+        return { incarnation: 'process-0', copies: [] } as never
       },
     })
     const topology = { ...topologyOf('active'), partitions: makeTopology({ nodes: 3 }).partitions }
@@ -46,13 +46,13 @@ describe('CopyPositions', () => {
   })
 
   it('ignores log positions that an earlier incarnation of a node reported', () => {
-    const memories = new CopyPositions({ call: async () => ({}) })
+    const memories = new CopyPositions({ call: () => Promise.reject() })
     memories.recordReport('node-0', 'an earlier process', [{ partition: 7, epoch: 9, sequence: 9 }])
     expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])
   })
 
   it('waits longer for the log positions of a connected node than of a disconnected node', () => {
-    const memories = new CopyPositions({ call: async () => ({}) })
+    const memories = new CopyPositions({ call: () => Promise.reject() })
     const topology = topologyOf('active', 'active')
     expect(memories.waitMs(topology, away)).toBe(10_000)
     expect(memories.waitMs(topology, linked)).toBe(30_000)
@@ -64,7 +64,7 @@ describe('CopyPositions', () => {
   })
 
   it('keeps the reported log positions of at most 100 nodes that have not joined yet', () => {
-    const memories = new CopyPositions({ call: async () => ({}) })
+    const memories = new CopyPositions({ call: () => Promise.reject() })
     for (let i = 0; i <= 100; i++)
       memories.recordReport(`node-${i}`, `process-${i}`, [{ partition: 7, epoch: 1, sequence: 1 }])
     memories.dropDeparted(topologyOf())
@@ -72,7 +72,7 @@ describe('CopyPositions', () => {
   })
 
   it('forgets the reports of nodes that are gone', () => {
-    const memories = new CopyPositions({ call: async () => ({}) })
+    const memories = new CopyPositions({ call: () => Promise.reject() })
     memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 1, sequence: 1 }])
     memories.dropDeparted(topologyOf('gone'))
     expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])

@@ -32,7 +32,12 @@ class AdminFixture {
         },
         surveyCopies: async () => [],
         chooseStartOver: (topology: Topology, partition: number, primaries: readonly number[]) =>
-          chooseStartOver(topology, partition, primaries, new CopyPositions({ call: async () => ({}) })),
+          chooseStartOver(
+            topology,
+            partition,
+            primaries,
+            new CopyPositions({ call: () => Promise.reject() }),
+          ),
         reachPrimaries: async () => {},
         hasMajority: () => true,
         members: () =>

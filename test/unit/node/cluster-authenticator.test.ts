@@ -1,10 +1,16 @@
 /** Tests a node that has no authenticator of its own, and asks other nodes to authenticate its callers. */
 
 import { describe, expect, it } from 'vitest'
+import { NodeCalls } from '../../../src/control/node-calls.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { ClusterAuthenticator, identifyForOthers } from '../../../src/node/security/cluster-authenticator.ts'
+import {
+  ClusterAuthenticator,
+  IDENTIFY_TOPIC,
+  identifyForOthers,
+} from '../../../src/node/security/cluster-authenticator.ts'
 import type { Authenticator } from '../../../src/security/authenticator.ts'
 import { ANYONE, type Identity } from '../../../src/security/identity.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 
 const REMOTE = { address: '10.0.0.1:5000' }
@@ -37,11 +43,13 @@ function authenticatorAmong({ others, hasKey = true }: Given) {
     own: undefined,
     nodeId: 'self',
     topology: () => topology,
-    call: async (nodeId, _topic, request) => {
+    call: async (nodeId, topic, request, options) => {
       asked.push(nodeId)
       const other = others[Number(nodeId.slice(4))]
       if (other === 'silent') throw new CacheError('TIMEOUT', 'no answer')
-      return identifyForOthers(other)(request, new AbortController().signal)
+      const calls = new NodeCalls(nodeId, { scheduler: new VirtualTime(), linkTo: () => undefined })
+      calls.serve(IDENTIFY_TOPIC, identifyForOthers(other))
+      return calls.call(nodeId, topic, request, options)
     },
   })
   const codeOf = async (token: string): Promise<string> => {
@@ -95,6 +103,11 @@ describe('a node that delegates authentication to other nodes', () => {
     expect(await codeOf('right')).toBe('ada')
     // The node that answered last time is asked first.
     expect(asked).toEqual(['node0', 'node1', 'node1'])
+  })
+
+  it.each(['node', 'process'] as const)('refuses an identity with the proof %s', async (proof) => {
+    const generous = { identify: () => ({ ...ADA, proof }) }
+    expect(await authenticatorAmong({ others: [generous] }).codeOf('right')).toBe('UNAVAILABLE')
   })
 
   it('refuses a reply with a malformed identity', async () => {
