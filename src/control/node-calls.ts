@@ -125,7 +125,7 @@ export class NodeCalls {
       pending.end(new CacheError('CLOSED', 'the node is stopping'))
   }
 
-  async #exchange(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object> {
+  #exchange(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object> {
     const { timeoutMs, signal } = options
     if (signal?.aborted === true) throw new CacheError('ABORTED', 'the call was aborted')
     if (nodeId === this.#nodeId)

@@ -16,7 +16,8 @@ export const flag: Check<boolean> = (value) => typeof value === 'boolean'
 export const number: Check<number> = (value) => typeof value === 'number'
 export const integer: Check<number> = (value): value is number => Number.isSafeInteger(value)
 /** Checks for a non-negative integer. */
-export const count: Check<number> = (value): value is number => integer(value) && value >= 0
+export const count: Check<number> = (value): value is number =>
+  Number.isSafeInteger(value) && (value as number) >= 0
 /** Checks for a computed number. JSON turns Infinity and NaN into null, which passes and acts as 0 in arithmetic. */
 export const figure: Check<number> = (value): value is number => value === null || number(value)
 export const texts: Check<readonly string[]> = listOf(text)
