@@ -30,6 +30,7 @@ import { type EntryIndex, EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import { EntryTags } from './entry-tags.ts'
 import { EntryWriter, type RemovalReason } from './entry-writer.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
+import { evictUnled } from './eviction/unled-entries.ts'
 import { UseTimes } from './eviction/use-times.ts'
 import { IndexBuilder } from './index-builder.ts'
 import { InvalidationStamps } from './invalidation-stamps.ts'
@@ -407,6 +408,19 @@ export class Engine extends EntryReader {
     const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
     const e = this.#indexBuilder.victim(this.catalog.region(regionId), helps)
     return e === NIL ? NO_ENTRY : e
+  }
+
+  /**
+   * Evicts this many bytes from partitions of which no node is primary yet (eviction/unled-entries.ts).
+   * @param nowMs monotonic time
+   */
+  evictUnled(
+    partitions: readonly number[],
+    bytes: number,
+    nowMs: number,
+    onEvicted: () => void,
+  ): Generator<void> {
+    return evictUnled(this, this.catalog, partitions, bytes, nowMs, onEvicted)
   }
 
   /** Returns the entries that the region's eviction policy tracks. */

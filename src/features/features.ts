@@ -85,7 +85,7 @@ export class Features implements PlanePorts, EntryObserver, RoleObserver, Featur
 
   constructor(topology: Topology, self: NodeIndex, ports: DataPlanePorts) {
     const { options, calls, brokenRules } = ports
-    const { keyBytesMax, memoryLimitBytes } = options
+    const { keyBytesMax } = options
     this.plane = new DataPlane(topology, self, ports, this)
     const { replicator, dispatcher, counters } = this.plane
     const core = { ...replicator.parts, replicator, dispatcher, counters, limits: options, keyBytesMax }
@@ -134,9 +134,9 @@ export class Features implements PlanePorts, EntryObserver, RoleObserver, Featur
       ...core,
       calls,
       replicas: dispatcher.replicas,
-      memoryLimitBytes,
+      connections: ports.connections,
     })
-    this.watches = new Watches({ ...parts, primaryOf })
+    this.watches = new Watches({ ...parts, primaryOf, connections: ports.connections })
   }
 
   // The following methods decide writes.

@@ -33,7 +33,7 @@ export class StreamFeatures implements StreamPorts {
   readonly #outbox: MessageOutbox
 
   constructor(ports: StreamFeaturesPorts, connection: EstablishedStream, responses: ResponseWriter) {
-    const { stream, hello, address, host } = connection
+    const { stream, share, hello, address, host } = connection
     this.#ports = ports
     this.#connection = connection
     this.#name = hello.clientName || host
@@ -44,7 +44,7 @@ export class StreamFeatures implements StreamPorts {
       dataPlane: ports.dataPlane,
     })
     this.#responses = responses
-    this.#outbox = new MessageOutbox(stream, ports.sends, host)
+    this.#outbox = new MessageOutbox(stream, share, ports.sends, host)
   }
 
   copiesFor(context: OperationContext): SessionNearCache | undefined {

@@ -200,9 +200,11 @@ export class ByteWriter {
 
   #grow(neededBytes: number): void {
     const capacityBytes = Math.max(neededBytes, this.bytes.length * 2)
-    if (this.#spares !== undefined && capacityBytes > OWN_BUFFER_BYTES_MAX) this.#own ??= this.bytes
-    const grown = this.#spares?.take(capacityBytes) ?? new Uint8Array(capacityBytes)
+    const spares = capacityBytes > OWN_BUFFER_BYTES_MAX ? this.#spares : undefined
+    const grown = spares?.take(capacityBytes) ?? new Uint8Array(capacityBytes)
     grown.set(this.bytes.subarray(0, this.length))
+    if (this.#own !== undefined) spares?.give(this.bytes)
+    else if (spares !== undefined) this.#own = this.bytes
     this.bytes = grown
   }
 

@@ -9,6 +9,7 @@ import type { CallMonitor } from '../features/inspection/call-monitor.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import type { ConnectionBudget } from '../kernel/memory/connection-budget.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { Random } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
@@ -62,6 +63,7 @@ export interface NodeContext {
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: FullDataPlane | undefined
   readonly memory: MemoryAccount
+  readonly connections: ConnectionBudget
   /** The fatal error of the node, or undefined while it can continue. */
   readonly failure: CacheError | undefined
   metrics(): readonly MetricFamily[]

@@ -15,6 +15,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { Log } from '../kernel/log.ts'
+import { ConnectionBudget } from '../kernel/memory/connection-budget.ts'
 import { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { ProcessMemory } from '../kernel/memory/process-memory.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
@@ -136,6 +137,7 @@ export class NodeCore implements NodeContext {
   readonly lastComparison: LastComparison = new LastComparison(this, () => this.modules.onNodeStopping())
   readonly snapshots: NodeSnapshots | undefined
   readonly modules: NodeModules
+  readonly connections: ConnectionBudget
   readonly relay: Relay
   /** Lets clients in this process read from the node directly. */
   readonly local: LocalNode
@@ -196,6 +198,12 @@ export class NodeCore implements NodeContext {
 
     this.callers = this.#createCallers()
     this.calls = new CallMonitor(ports, Number.parseInt(this.incarnation.slice(0, 8), 16))
+    this.connections = new ConnectionBudget({
+      memory: this.memory,
+      scheduler: ports.scheduler,
+      creditBytes: options.creditBytes,
+      onCancelled: (address, error) => this.calls.refusals.report('a client stream', error, address),
+    })
     const relay = new Relay(this, {
       ...streamPorts,
       isBusy: () => this.#clients.count >= options.sessionsMax || ports.isPortBusy?.() === true,
@@ -219,6 +227,7 @@ export class NodeCore implements NodeContext {
       ...sessionPorts,
       options,
       relay,
+      connections: this.connections,
       incarnation: this.incarnation,
       callers: this.callers,
       refusals: this.calls.refusals,
@@ -237,6 +246,7 @@ export class NodeCore implements NodeContext {
       this.replicaChecks,
       this.lastComparison,
       this.conditions,
+      this.connections,
       relay,
       ...CORE_MODULES.map((create) => create(this)),
     )
@@ -500,6 +510,7 @@ export class NodeCore implements NodeContext {
         log,
         work: this.ports.work,
         memory: this.memory,
+        connections: this.connections,
         uncompress,
         options: this.options,
         cluster: this.control,

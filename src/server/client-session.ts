@@ -6,6 +6,7 @@
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
+import type { ConnectionBudget, ConnectionShare } from '../kernel/memory/connection-budget.ts'
 import { callerOf } from '../kernel/memory/shares.ts'
 import type { RefusalLog } from '../kernel/refusal-log.ts'
 import { isLimitCode } from '../kernel/refusal-log.ts'
@@ -48,6 +49,7 @@ export interface SessionPorts extends RunnerPorts {
   readonly refusals: RefusalLog
   readonly callers: Callers
   readonly relay: RelayPort
+  readonly connections: ConnectionBudget
   /** Whether the node has lately reached a majority of the voters. */
   hasMajority(): boolean
   /**
@@ -70,6 +72,7 @@ export class ClientSession implements FrameHandler {
   readonly #ports: SessionPorts
   readonly #stream: FrameStream
   readonly #remote: Remote
+  readonly #share: ConnectionShare
   /** The client's host. Limited resources of the node are shared out by host (kernel/memory/shares.ts). */
   readonly host: string
   readonly #caller: SessionCaller
@@ -92,7 +95,8 @@ export class ClientSession implements FrameHandler {
     this.#ports = ports
     this.#remote = remote
     this.host = callerOf(remote.address)
-    this.#relay = new SessionRelay(stream, remote, ports.relay)
+    this.#share = remote.share ?? ports.connections.open(remote.address)
+    this.#relay = new SessionRelay(stream, remote, this.#share, ports.relay)
     this.#caller = new SessionCaller(ports.callers, remote, {
       onAuthenticated: () => (this.#relay.target ? this.#openTunnel(this.#relay.target) : this.#welcome()),
       onRefused: (error) => this.#refuse(error),
@@ -254,6 +258,7 @@ export class ClientSession implements FrameHandler {
   #openTunnel(target: Target): void {
     this.#ports.admitted(this, undefined)
     this.#state = 'relaying'
+    this.#stream.limitBy?.(this.#share)
     this.#relay.open(target, {
       opened: () => this.#handshakeTimer?.cancel(),
       end: (error) => {
@@ -284,6 +289,7 @@ export class ClientSession implements FrameHandler {
     this.#runner = new RequestRunner(
       {
         stream: this.#stream,
+        share: this.#share,
         hello,
         version,
         mediumBytesMax,
@@ -295,6 +301,7 @@ export class ClientSession implements FrameHandler {
       this.#ports,
     )
     this.#state = 'open'
+    this.#stream.limitBy?.(this.#share)
     if (hello.lane === 'operations' && version >= REFUSING_VERSION) this.#isRefusing = this.#refusesCalls()
     if (hello.lane === 'bulk' || carriesMediumValues) this.#stream.widen?.(hello.lane)
     this.#topologyPush.onWelcome(version, plane?.topology)

@@ -12,6 +12,7 @@ import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import type { ConnectionBudget } from '../kernel/memory/connection-budget.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
@@ -40,6 +41,7 @@ export interface DataPlanePorts {
   readonly work: WorkScheduler
   readonly log: Log
   readonly memory: MemoryAccount
+  readonly connections: ConnectionBudget
   readonly uncompress: Uncompress
   readonly options: NodeOptions
   /** The cluster functions that replication needs; undefined when the topology never changes. */

@@ -37,7 +37,6 @@ export class Maintenance {
   constructor(parts: MaintenanceParts) {
     const { work, engine } = parts
     this.#parts = parts
-    work.isMemoryFull = () => parts.memory.level === 'full'
     this.timer = onDemand(work.scheduler, INTERVAL_MS, () => {
       this.run()
       return false

@@ -1,6 +1,7 @@
 /** What a client's session needs from the node's relay (node/relay/). */
 
 import type { CacheError } from '../kernel/errors.ts'
+import type { ConnectionShare } from '../kernel/memory/connection-budget.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import type { Sighting, Target } from '../wire/tunnel.ts'
 
@@ -15,6 +16,8 @@ export interface RelayPort {
 /** An authenticated caller that has asked for a tunnel. */
 export interface RelayedCaller {
   readonly stream: FrameStream
+  /** Both streams of the tunnel count towards this share. */
+  readonly share: ConnectionShare
   readonly address: string
   opened(): void
   /** Ends the caller's stream, which in turn closes the tunnel. An error is sent to the caller first. */

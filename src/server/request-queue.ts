@@ -14,7 +14,7 @@
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
-import { OWN_BUFFER_BYTES_MAX, SpareBuffers } from '../kernel/memory/spare-buffers.ts'
+import { OWN_BUFFER_BYTES_MAX, SPARES } from '../kernel/memory/spare-buffers.ts'
 import { readAtomicMember } from '../wire/atomic.ts'
 import { FrameType } from '../wire/frames.ts'
 import {
@@ -35,9 +35,9 @@ interface QueuedFrame {
   readonly arrivedMs: number
 }
 
-const SPARES = new SpareBuffers()
-
 export class RequestQueue {
+  /** The bytes of the frames that have been copied for waiting. */
+  heldBytes = 0
   /** The operation that was read last. */
   readonly op: Operation = new Operation()
   requestId = 0
@@ -86,6 +86,7 @@ export class RequestQueue {
   /** Queues a copy of the frame. */
   push(frame: Uint8Array, arrivedMs = 0): void {
     this.#frames.push({ bytes: copyOf(frame), arrivedMs })
+    this.heldBytes += frame.length
   }
 
   /**
@@ -97,11 +98,17 @@ export class RequestQueue {
     this.#isBorrowed = true
   }
 
-  /** Copies the current frame out of the socket's buffer, unless the frame is finished or already copied. */
-  leaveSocket(): void {
-    if (!this.#isBorrowed || this.#body === undefined || this.#copy !== undefined) return
-    this.#copy = copyOf(this.#body)
-    this.#moveTo(this.#copy)
+  /**
+   * Copies the current frame out of the socket's buffer, unless the frame is finished or already copied.
+   * @returns whether any frame waits
+   */
+  leaveSocket(): boolean {
+    if (this.#isBorrowed && this.#body !== undefined && this.#copy === undefined) {
+      this.#copy = copyOf(this.#body)
+      this.heldBytes += this.#copy.length
+      this.#moveTo(this.#copy)
+    }
+    return this.heldBytes > 0
   }
 
   /** Gives the current frame a buffer that is never reused, for an operation that refers to the frame after it has run. */
@@ -163,6 +170,7 @@ export class RequestQueue {
   clear(): void {
     this.#frames.length = 0
     this.finish()
+    this.heldBytes = 0
   }
 
   #moveTo(body: Uint8Array): void {
@@ -172,8 +180,10 @@ export class RequestQueue {
 
   #releaseCopy(): void {
     const copy = this.#copy
+    if (copy === undefined) return
     this.#copy = undefined
-    if (copy !== undefined && copy.length > OWN_BUFFER_BYTES_MAX) SPARES.give(new Uint8Array(copy.buffer))
+    this.heldBytes -= copy.length
+    if (copy.length > OWN_BUFFER_BYTES_MAX) SPARES.give(new Uint8Array(copy.buffer))
   }
 
   #begin(frame: Uint8Array, arrivedMs: number): void {
@@ -219,9 +229,7 @@ export class RequestQueue {
 function copyOf(frame: Uint8Array): Uint8Array {
   const { length } = frame
   if (length <= OWN_BUFFER_BYTES_MAX) return new Uint8Array(frame)
-  // Round the size up, so that the buffer also fits the frames that are a little longer.
-  const bytes = Math.ceil(length / OWN_BUFFER_BYTES_MAX) * OWN_BUFFER_BYTES_MAX
-  const buffer = SPARES.take(bytes) ?? new Uint8Array(bytes)
+  const buffer = SPARES.take(length)
   buffer.set(frame)
   return buffer.subarray(0, length)
 }

@@ -5,7 +5,8 @@
  * RESPONSE to the frame, the others by session-results.ts.
  *
  * Bounds: the stream is not read while more than `operationsMax` operations or `creditBytes` of responses are
- * outstanding, so that flow control slows the client. A frame runs in slices, so that no client blocks the event loop.
+ * outstanding, or the node's budget for connections is short, so that flow control slows the client.
+ * A frame runs in slices, so that no client blocks the event loop.
  */
 
 import type { NodeOptions } from '../control/node-options.ts'
@@ -13,6 +14,7 @@ import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../kernel/memory/connection-budget.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { StreamSlice } from '../kernel/timing/stream-slice.ts'
@@ -57,6 +59,7 @@ export interface RunnerPorts {
 /** A stream whose handshake is over. */
 export interface EstablishedStream {
   readonly stream: FrameStream
+  readonly share: ConnectionShare
   readonly hello: Hello
   readonly version: number
   /**
@@ -82,20 +85,18 @@ export interface PendingWork {
 
 /** The name of the client in the node's own process through which a restore writes. */
 export const RESTORE_CLIENT = 'restore'
-/** While all streams together have more unsent bytes, each stream may add only about CONGESTED_CREDIT_BYTES. */
-const UNSENT_BYTES_MAX = 4 * 1024 * 1024
-const CONGESTED_CREDIT_BYTES = 16 * 1024
 /** Most operations take about a microsecond, so the clock is not read after each. Smaller frames count as short calls. */
 const OPERATIONS_PER_CHECK = 16
 const OPERATION_MS_MIN = 0.0005
 const NO_BODY = new Uint8Array(0)
 
-export class RequestRunner implements SessionHandlers {
+export class RequestRunner implements SessionHandlers, Holder {
   readonly features: StreamPorts
   readonly calls: CallObserver
   readonly #ports: RunnerPorts
   readonly #connection: EstablishedStream
   readonly #stream: FrameStream
+  readonly #share: ConnectionShare
   readonly #isBulk: boolean
   /** Whether long work makes way for the stream's requests. Large values and restores are long work themselves. */
   readonly #hasCalls: boolean
@@ -127,8 +128,8 @@ export class RequestRunner implements SessionHandlers {
   #batchMs = Number.NEGATIVE_INFINITY
   /** Whether operations are running. It keeps a completion callback from running the queue re-entrantly. */
   #isBusy = false
-  /** This stream's part of `sends.unsentBytes`. */
-  #unsentBytes = 0
+  /** Whether the next operations wait until the budget has room for them. */
+  #awaitsRoom = false
   #paused = false
   /** Whether the stream only waits for its next slice. */
   #isPausedBriefly = false
@@ -140,6 +141,7 @@ export class RequestRunner implements SessionHandlers {
     this.#ports = ports
     this.#connection = connection
     this.#stream = stream
+    this.#share = connection.share
     this.#isBulk = hello.lane === 'bulk'
     this.#hasCalls = !this.#isBulk && (stream.isNetwork === true || hello.clientName !== RESTORE_CLIENT)
     this.#defaultTimeoutMs = hello.timeoutMs
@@ -154,6 +156,7 @@ export class RequestRunner implements SessionHandlers {
     this.#tracedCalls = new TracedCalls(clock, this.#out)
     this.#results = new SessionResults({
       stream,
+      budget: connection.share.budget,
       responses: this.#responses,
       calls: this.calls,
       traced: this.#tracedCalls,
@@ -194,6 +197,18 @@ export class RequestRunner implements SessionHandlers {
       onUploadUsed: (requestId, bytes, sinceMs) => this.calls.recordLargeValue(requestId, bytes, sinceMs),
       onPauseEnded: () => this.#pauseOrResumeStream(),
     })
+    this.#share.add(this)
+  }
+
+  /** The bytes of waiting requests and uploads, of unsent results, and of values whose reads wait for other nodes. */
+  get heldBytes(): number {
+    const resultBytes = this.#responses.borrowedBytes + this.#results.heldValueBytes
+    return this.#requests.heldBytes + this.#uploadedWrites.bufferBytes + resultBytes
+  }
+
+  /** An upload stays until the client sends the write that uses it. */
+  get awaitsPeer(): boolean {
+    return this.#uploadedWrites.bufferBytes > 0 && this.#requests.isEmpty
   }
 
   /**
@@ -239,7 +254,7 @@ export class RequestRunner implements SessionHandlers {
           this.#beginRequest()
         } else this.#requests.push(body, arrivedMs)
         this.runQueue(nowMs)
-        this.#requests.leaveSocket()
+        if (this.#requests.leaveSocket()) this.#share.update()
         if (this.#hasCalls) this.#ports.work.recordCall(nowMs, nowMs - this.#batchMs > QUIET_MS)
         return
       }
@@ -283,14 +298,19 @@ export class RequestRunner implements SessionHandlers {
       this.#isBusy = false
     }
     this.#results.downloads.pump()
-    this.#countUnsent()
+    if (this.#share.bytes > 0 || this.#results.heldValueBytes > 0) this.#share.update()
     this.#pauseOrResumeStream()
+  }
+
+  proceed(): void {
+    this.#awaitsRoom = false
+    this.resume()
   }
 
   /** Continues with the queue if the stream was paused. */
   resume(): void {
     if (this.#paused) this.runQueue()
-    else if (this.#unsentBytes > 0) this.#countUnsent()
+    else if (this.#share.bytes > 0) this.#share.update()
   }
 
   /** Sends the results that are ready. */
@@ -309,7 +329,7 @@ export class RequestRunner implements SessionHandlers {
 
   close(): void {
     this.#isClosed = true
-    this.#countUnsent()
+    this.#share.remove(this)
     this.#results.close()
     this.#requests.clear()
     this.#uploadedWrites.close()
@@ -341,32 +361,25 @@ export class RequestRunner implements SessionHandlers {
   }
 
   #isBlocked(): boolean {
-    const { options } = this.#ports
-    if (this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes) {
-      // The credit may be less than the stream can buffer, and then no call of `drained` would follow by itself.
+    const { creditBytes, operationsMax } = this.#ports.options
+    const results = this.#results
+    const { queuedBytes } = this.#stream
+    if (
+      results.heldBytes + queuedBytes > creditBytes ||
+      (results.heldValueBytes + queuedBytes > ALLOWANCE_BYTES && this.#isCongested())
+    ) {
+      // These limits may be less than the stream can buffer, and then no call of `drained` would follow by itself.
       this.#stream.awaitDrain()
       return true
     }
-    return (
-      this.#results.waitingCount + this.#uploadedWrites.waitingCount >= options.operationsMax ||
-      (this.#countUnsent() > 0 && this.#isNodeCongested)
-    )
+    // Each operation of a bulk stream exceeds the allowance.
+    this.#awaitsRoom ||= (this.#isBulk || results.writeBytes > ALLOWANCE_BYTES) && !this.#share.mayGrow()
+    return this.#awaitsRoom || results.waitingCount + this.#uploadedWrites.waitingCount >= operationsMax
   }
 
-  get #isNodeCongested(): boolean {
-    return this.#ports.sends.unsentBytes > Math.max(UNSENT_BYTES_MAX, this.#ports.options.creditBytes)
-  }
-
-  /** Updates and returns this stream's part of the node's unsent bytes. A few bytes count as none. */
-  #countUnsent(): number {
-    const stream = this.#stream
-    const queuedBytes = stream.isNetwork === true ? stream.queuedBytes : 0
-    const waitingBytes = this.#isClosed ? 0 : queuedBytes + this.#results.heldValueBytes
-    const bytes = waitingBytes > CONGESTED_CREDIT_BYTES ? waitingBytes : 0
-    this.#ports.sends.unsentBytes += bytes - this.#unsentBytes
-    this.#unsentBytes = bytes
-    if (bytes > 0 && stream.isNetwork === true) stream.awaitDrain()
-    return bytes
+  #isCongested(): boolean {
+    this.#share.update()
+    return this.#share.budget.isCongested
   }
 
   #pauseOrResumeStream(): void {
@@ -442,15 +455,17 @@ export class RequestRunner implements SessionHandlers {
       this.features.copies?.feed.releaseNotices()
       if (specOf(op.opcode).isSlow || this.#ports.work.uncheckedRemovals >= STEP_ENTRIES)
         this.#slice.check(OPERATION_MS_MIN)
-      if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= CONGESTED_CREDIT_BYTES)
-        continue
-      if (this.#responses.isFull || this.#isBlocked() || this.#isNodeCongested) {
+      if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= ALLOWANCE_BYTES) continue
+      if (this.#responses.isFull || this.#isBlocked() || this.#share.budget.isCongested) {
         this.#responses.flush(0)
         this.#slice.check(0)
         if (this.#isBlocked()) break
+        this.#awaitsRoom = !this.#share.mayGrow()
+        if (this.#awaitsRoom) break
       }
     }
     if (!requests.hasNext) this.#finishRequest()
+    else if (this.#responses.borrowedBytes > 0 && this.#isCongested()) this.#responses.flush(0)
   }
 
   /** Sends the response. Only then does it do the bookkeeping of the last operation, so that a single call returns sooner. */

@@ -9,7 +9,7 @@
 
 import type { LargeValue } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
-import { SpareBuffers } from '../kernel/memory/spare-buffers.ts'
+import { OWN_BUFFER_BYTES_MAX, SPARES } from '../kernel/memory/spare-buffers.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { Outcome } from '../replication/state/clients/outcome.ts'
 import {
@@ -28,7 +28,6 @@ const FRAME_NUMBER_OFFSET = FRAME_HEADROOM + 1
 const EMPTY_FRAME_BYTES = FRAME_NUMBER_OFFSET + 4
 /** Initial size; grows as needed. */
 const WRITER_BYTES = 1024
-const SPARES = new SpareBuffers()
 
 export class ResponseWriter {
   /** The open frame. */
@@ -53,6 +52,12 @@ export class ResponseWriter {
   /** Size of the open frame. */
   get bytes(): number {
     return this.results.length + this.#attachedBytes
+  }
+
+  /** The size of the pooled buffer that the open frame occupies. */
+  get borrowedBytes(): number {
+    const { length } = this.results.bytes
+    return length > OWN_BUFFER_BYTES_MAX ? length : 0
   }
 
   /** Whether the open frame has reached its target size. */

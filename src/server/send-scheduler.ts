@@ -12,8 +12,6 @@ type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn' | 'tryAfterRead'>
 export const STREAMS_PER_TURN = 256
 
 export class SendScheduler implements TurnScheduler {
-  /** The bytes of responses that wait for slow clients or for other nodes, on all streams. */
-  unsentBytes = 0
   readonly #scheduler: TurnScheduler
   readonly #taskQueue: TaskQueue
   #endOfTurnSendCount = 0

@@ -2,6 +2,7 @@
 
 import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
+import type { ConnectionShare } from '../kernel/memory/connection-budget.ts'
 import type { FrameStream, Remote } from '../wire/transport.ts'
 import { decodeLocate, decodeRelay, encodeLocated, type Sighting, type Target } from '../wire/tunnel.ts'
 import type { RelayedCaller, RelayPort, Tunnel } from './relay-port.ts'
@@ -17,10 +18,12 @@ export class SessionRelay {
   tunnel: Tunnel | undefined
   readonly #stream: FrameStream
   readonly #remote: Remote
+  readonly #share: ConnectionShare
   readonly #relay: RelayPort
   #questions = 0
 
-  constructor(stream: FrameStream, remote: Remote, relay: RelayPort) {
+  constructor(stream: FrameStream, remote: Remote, share: ConnectionShare, relay: RelayPort) {
+    this.#share = share
     this.#stream = stream
     this.#remote = remote
     this.#relay = relay
@@ -58,6 +61,11 @@ export class SessionRelay {
 
   /** Opens the requested tunnel, once the caller has authenticated. */
   open(target: Target, events: Pick<RelayedCaller, 'opened' | 'end'>): void {
-    this.tunnel = this.#relay.open(target, { stream: this.#stream, address: this.#remote.address, ...events })
+    this.tunnel = this.#relay.open(target, {
+      stream: this.#stream,
+      share: this.#share,
+      address: this.#remote.address,
+      ...events,
+    })
   }
 }

@@ -6,6 +6,7 @@
 import type { LargeValue } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../kernel/errors.ts'
+import type { ConnectionBudget } from '../kernel/memory/connection-budget.ts'
 import type { Outcome, OutcomeSink } from '../replication/state/clients/outcome.ts'
 import { MEDIUM_UNDER_WAY_BYTES_MAX } from '../wire/frames.ts'
 import { Opcode } from '../wire/operations.ts'
@@ -19,6 +20,7 @@ import type { TracedCalls } from './traced-calls.ts'
 
 export interface SessionResultsParts {
   readonly stream: FrameStream
+  readonly budget: ConnectionBudget
   readonly responses: ResponseWriter
   readonly calls: CallObserver
   readonly traced: TracedCalls
@@ -38,6 +40,9 @@ export class SessionResults implements OutcomeSink, LargeResults {
   heldBytes = 0
   /** The part of `heldBytes` that belongs to reads of values. These wait only for other nodes. */
   heldValueBytes = 0
+  /** The memory of the writes that wait, and that of the write which is being run. */
+  writeBytes = 0
+  runningWriteBytes = 0
   /** How often the client was told to ask for a large value again on a bulk stream. */
   tooLargeCount = 0
   readonly downloads: Downloads
@@ -45,7 +50,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
   readonly readSink: OutcomeSink = {
     waits: (outcome) => {
       this.waitingCount++
-      this.waits(outcome)
+      this.#hold(outcome, outcome.heldBytes)
     },
     completed: (outcome) => {
       // A read that never waited was not counted, so balance the decrement that follows.
@@ -77,6 +82,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
 
   completed(outcome: Outcome): void {
     this.waitingCount--
+    if (outcome.writeBytes > 0) this.#addWriteBytes(-outcome.writeBytes)
     if (this.#isClosed) return
     this.#hold(outcome, -outcome.heldBytes)
     // A FETCH with the status `again` has waited for another client's load, which does not make it a slow call.
@@ -90,11 +96,14 @@ export class SessionResults implements OutcomeSink, LargeResults {
 
   failed(outcome: Outcome, error: CacheError): void {
     this.waitingCount--
+    this.#addWriteBytes(-outcome.writeBytes)
     this.#hold(outcome, -outcome.heldBytes)
     this.sendError(outcome.requestId, error)
   }
 
   waits(outcome: Outcome): void {
+    outcome.writeBytes = this.runningWriteBytes
+    this.#addWriteBytes(outcome.writeBytes)
     this.#hold(outcome, outcome.heldBytes)
   }
 
@@ -127,6 +136,11 @@ export class SessionResults implements OutcomeSink, LargeResults {
     this.#isClosed = true
     this.#responses.close()
     this.downloads.close()
+  }
+
+  #addWriteBytes(bytes: number): void {
+    this.writeBytes += bytes
+    this.#parts.budget.addWriteBytes(bytes)
   }
 
   #hold({ opcode }: Outcome, bytes: number): void {

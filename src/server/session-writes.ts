@@ -13,6 +13,10 @@ import type { DataPlane } from './data-plane.ts'
 import type { SessionResults } from './session-results.ts'
 
 const FOREIGN_SESSIONS_MAX = 64
+/** The memory that a write takes in the heap and in the log while it waits for its replicas, besides its value. */
+const WAITING_WRITE_BYTES = 400
+/** The value waits in the log, and in the streams to two followers. */
+const VALUE_COPIES = 3
 
 export class SessionWrites {
   readonly #clock: Clock
@@ -63,6 +67,8 @@ export class SessionWrites {
       mayChange,
     }
     this.#results.waitingCount++
+    this.#results.runningWriteBytes =
+      WAITING_WRITE_BYTES + VALUE_COPIES * Math.max(0, op.valueEnd - op.valueStart)
     try {
       const effect = dispatcher.write(replica, request)
       if (effect === 'notExecuted') this.#results.waitingCount--

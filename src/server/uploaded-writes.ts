@@ -12,11 +12,13 @@ import type { LargeValue } from '../engine/engine.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import { discardBuffer } from '../kernel/memory/free-buffer.ts'
+import { SPARES } from '../kernel/memory/spare-buffers.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
 import { StreamThrottle } from '../replication/large-values/stream-throttle.ts'
-import { Operation } from '../wire/operations.ts'
+import { Opcode, Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
 import { Uploads } from './uploads.ts'
 
@@ -96,6 +98,10 @@ export class UploadedWrites {
     return this.#uploads.take(uploadId)
   }
 
+  get bufferBytes(): number {
+    return this.#uploads?.bufferBytes ?? 0
+  }
+
   /** The client no longer needs the upload. */
   drop(uploadId: number): void {
     this.#uploads?.drop(uploadId)
@@ -121,12 +127,16 @@ export class UploadedWrites {
     }
     if (upload instanceof Uint8Array) {
       // The value is small enough for an ordinary set, which expects key and value in one buffer.
-      const bodyWithValue = new Uint8Array(body.length + upload.length)
+      const spare = SPARES.take(body.length + upload.length)
+      const bodyWithValue = spare.subarray(0, body.length + upload.length)
       bodyWithValue.set(body)
       bodyWithValue.set(upload, body.length)
       op.valueStart = body.length
       op.valueEnd = bodyWithValue.length
+      discardBuffer(upload.buffer)
       this.#ports.write(plane, op, bodyWithValue, requestId, undefined)
+      // These operations use their frame only while they run, like their forms without an upload.
+      if (op.opcode === Opcode.setUploaded || op.opcode === Opcode.fillUploaded) SPARES.give(spare)
       return
     }
     try {

@@ -56,6 +56,8 @@ export interface UploadStorage {
 }
 
 export class Uploads {
+  /** The bytes of the uploads that are too small for the engine's storage of large values. */
+  bufferBytes = 0
   readonly #valueBytesMax: number
   readonly #getStorage: () => UploadStorage | undefined
   /** The node's shared space for uploads. It is set when the first upload is accepted. */
@@ -129,7 +131,7 @@ export class Uploads {
     const { target } = upload
     if (upload.refusal === undefined && target !== undefined && upload.receivedBytes === upload.totalBytes) {
       this.#uploads.delete(uploadId)
-      this.#addHeldBytes(-upload.totalBytes)
+      this.#count(upload.totalBytes, -1)
       return target
     }
     this.drop(uploadId)
@@ -176,7 +178,7 @@ export class Uploads {
             ? storage.engine.newLargeValue(totalBytes)
             : new Uint8Array(totalBytes)
         this.#budget = storage.uploadRoom
-        this.#addHeldBytes(totalBytes)
+        this.#count(totalBytes, 1)
       } catch (error) {
         refusal = toCacheError(error)
         lacksMemory = refusal.code === 'OVERLOADED'
@@ -197,11 +199,13 @@ export class Uploads {
     const { target } = upload
     if (target === undefined) return
     upload.target = undefined
-    this.#addHeldBytes(-upload.totalBytes)
+    this.#count(upload.totalBytes, -1)
     if (!(target instanceof Uint8Array)) target.release()
   }
 
-  #addHeldBytes(bytes: number): void {
+  #count(totalBytes: number, sign: 1 | -1): void {
+    const bytes = sign * totalBytes
+    if (totalBytes <= INLINE_VALUE_BYTES_MAX) this.bufferBytes += bytes
     this.#heldBytes += bytes
     if (this.#budget !== undefined) this.#budget.heldBytes += bytes
   }

@@ -38,6 +38,8 @@ export class RealIo {
   #resourceCount = 0
   /** The real timers that the process had before the current request. */
   #idleTimers = timerCount(resources())
+  /** Whether the current request has had a timer of its own. Timers cannot be told apart, so its end is unknown. */
+  #hasRequestTimer = false
   #waitedMs = 0
   /** The due time of the most recently armed virtual timer. */
   lastDueMs = 0
@@ -100,7 +102,9 @@ export class RealIo {
    * The request has already begun, so the resources that it has added are unknown.
    */
   watchRequest(request: Promise<unknown>): void {
-    if (resources().some((kind) => kind.startsWith('TCP')))
+    const kinds = resources()
+    this.#hasRequestTimer = timerCount(kinds) > this.#idleTimers
+    if (kinds.some((kind) => kind.startsWith('TCP')))
       this.#real.set(request, { sinceMs: this.#waitedMs, countBefore: Number.POSITIVE_INFINITY })
     const end = (): void => {
       this.#real.delete(request)
@@ -113,8 +117,9 @@ export class RealIo {
   #isRequestActive(waitedMs: number): boolean {
     const kinds = resources()
     this.#idleTimers = Math.min(this.#idleTimers, timerCount(kinds))
+    this.#hasRequestTimer ||= timerCount(kinds) > this.#idleTimers
     return (
-      (waitedMs < TIMER_MS && timerCount(kinds) > this.#idleTimers) ||
+      (waitedMs < TIMER_MS && this.#hasRequestTimer) ||
       kinds.some((kind) => /^(TCPSocket|Connect|GetAddrInfo|FSReq)/.test(kind))
     )
   }

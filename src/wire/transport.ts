@@ -7,6 +7,7 @@
  */
 
 import type { CacheError } from '../kernel/errors.ts'
+import type { ConnectionShare } from '../kernel/memory/connection-budget.ts'
 
 /**
  * The service of a stream. `cache` carries the operations of clients, and `cluster` carries the traffic between nodes.
@@ -60,6 +61,11 @@ export interface FrameStream {
    */
   pause(isBrief?: boolean): void
   resume(): void
+  /**
+   * Counts the bytes that wait in the stream towards a client's share of the node's budget. The stream then stops reading,
+   * and `send` returns false, as early as the budget requires. A stream that holds no memory of its own omits this method.
+   */
+  limitBy?(share: ConnectionShare): void
   /** Enlarges the flow-control window, if capacity allows. */
   widen?(kind: WideStream): void
   /**
@@ -145,6 +151,8 @@ export interface Remote {
   readonly tls?: RemoteTls
   /** The id of the node through whose tunnel the stream arrives. `address` is then the address that this node states. */
   readonly relay?: string
+  /** The share of the budget towards which that tunnel counts. */
+  readonly share?: ConnectionShare
 }
 
 export interface RemoteTls {

@@ -39,6 +39,8 @@ beforeAll(async () => {
   await eu.cache.mset(entriesOf(['motto', 'setting:a', 'setting:b', 'chart:1', 'draft:1']))
   await addSite(us, [eu], { regions: ['default'] })
   await addSite(jp, [eu, us], { regions: ['default'] })
+  // A synchronizer whose client has yet to learn of `jp` would send past that site, which would then clear its region.
+  for (const [at, site] of [eu, us].entries()) site.cache = await (clusters[at] as RealCluster).connect()
   await startSynchronizers()
   // Wait until each site has heard from both other sites. Before that, a site may still clear its region, which would
   // remove the tests' entries.

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { stringify } from 'yaml'
+import { parse, stringify } from 'yaml'
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { partitionCountFor } from '../../src/topology/placement/partition-count.ts'
@@ -168,6 +168,18 @@ export class LimitedCluster implements AsyncDisposable {
     }
   }
 
+  /** Changes the memory limit of the members and their cgroups. The members must not be running. */
+  setLimit(limitBytes: number): void {
+    for (const id of MEMBERS) {
+      const configFile = join(this.folder, `${id}.yaml`)
+      writeFileSync(
+        configFile,
+        stringify({ ...parse(readFileSync(configFile, 'utf8')), memory: { limit: limitBytes } }),
+      )
+      this.groups.get(id)?.setLimit(limitBytes, this.#setting.extraBytes)
+    }
+  }
+
   async untilSafe(): Promise<void> {
     // Connect a client first, to wait until the cluster has started. The command `cluster safe` does not wait for a
     // cluster to start.
@@ -190,7 +202,7 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   #addNode(id: string, configuration: object): void {
-    const group = new MemoryGroup(id, this.#plan.limitBytes + this.#setting.extraBytes)
+    const group = new MemoryGroup(id, this.#plan.limitBytes, this.#setting.extraBytes)
     this.groups.set(id, group)
     this.#cleanups.push(() => group[Symbol.asyncDispose]())
     const configFile = join(this.folder, `${id}.yaml`)
@@ -233,7 +245,7 @@ export class LimitedCluster implements AsyncDisposable {
       nodes: ids.map((id) => ({ id, address: this.addressOf(id) })),
       memory: { limit: limitBytes },
       replication: { ...PATIENT_REPLICATION, partitions: this.partitionCount },
-      regions: { budgeted: { size: '16mb' }, behind: { write: 'behind' } },
+      regions: { budgeted: { size: '16mb' }, crowd: { size: '32mb' }, behind: { write: 'behind' } },
       // Use a short snapshot interval if this run tests snapshots, because no command can trigger a snapshot. The
       // interval also applies during the run's other operations.
       snapshots: { interval: operations.includes('snapshots') ? '4s' : '1h' },

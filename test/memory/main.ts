@@ -6,6 +6,7 @@
 import { say } from '../chaos/say.ts'
 import { CommandLine, UsageError, wholeNumberOf } from '../harness/command-line.ts'
 import { THIS_BUILD } from '../harness/processes.ts'
+import { CROWD_FORM, parseCrowd } from './crowds/crowd.ts'
 import { describePlan, drawPlan, type Plan } from './plan.ts'
 import { OPERATIONS, runSeed } from './runner.ts'
 import { MB, VALUE_BYTES_MAX } from './values.ts'
@@ -19,11 +20,13 @@ const USAGE = `npm run test:memory -- [options]
   --only NAME,...    run these operations instead of the drawn ones
   --limit MB         use this memory.limit
   --values BYTES,... use these sizes of values, up to ${VALUE_BYTES_MAX}
+  --crowds CROWD,... run these crowds instead of the drawn operations
   --extra MB         make the groups larger, to see by how much a peak exceeds the limit
   --port N           the first of five ports (default: 29400)
   --list             print what the seeds draw, and run nothing
 
-Operations: ${NAMES.join(', ')}`
+Operations: ${NAMES.join(', ')}
+A crowd is ${CROWD_FORM}`
 
 async function main(given: CommandLine, signal: AbortSignal): Promise<number> {
   const first = given.whole('from', 1, 1, 2 ** 31)
@@ -53,15 +56,16 @@ async function main(given: CommandLine, signal: AbortSignal): Promise<number> {
 }
 
 function planOf(seed: number, given: CommandLine): Plan {
-  const drawn = drawPlan(seed, NAMES)
-  return {
-    ...drawn,
-    limitBytes: given.whole('limit', drawn.limitBytes / MB, 128, 65_536) * MB,
-    valueBytes:
-      given.list('values')?.map((text) => wholeNumberOf(text, 'values', 16, VALUE_BYTES_MAX)) ??
-      drawn.valueBytes,
-    operations: [...new Set(given.someOf('only', NAMES) ?? drawn.operations)],
-  }
+  const valueBytes = given.list('values')?.map((text) => wholeNumberOf(text, 'values', 16, VALUE_BYTES_MAX))
+  const limitMb = given.has('limit') && given.whole('limit', 256, 128, 65_536)
+  const crowd = given.list('crowds')
+  const only = given.someOf('only', NAMES) ?? (crowd && ['crowds'])
+  return drawPlan(seed, NAMES, {
+    ...(limitMb && { limitBytes: limitMb * MB }),
+    ...(valueBytes && { valueBytes }),
+    ...(only && { operations: [...new Set(only)] }),
+    ...(crowd && { crowds: crowd.map(parseCrowd) }),
+  })
 }
 
 // Aborted on a signal or an uncaught error, so that the current seed ends cleanly and its cgroups are removed.

@@ -11,19 +11,18 @@ const ROOT = '/sys/fs/cgroup'
 const IS_VERSION_2 = existsSync(join(ROOT, 'cgroup.controllers'))
 
 export class MemoryGroup implements AsyncDisposable {
+  /** The memory that the processes should not exceed. */
+  limitBytes = 0
   readonly #folder: string
   #membersFolder: string
 
-  constructor(name: string, limitBytes: number) {
+  constructor(name: string, limitBytes: number, extraBytes = 0) {
     this.#folder = join(parentFolder(), `ringcache-${process.pid}-${name}`)
     this.#membersFolder = this.#folder
     mkdirSync(this.#folder)
     try {
-      this.#write(IS_VERSION_2 ? 'memory.max' : 'memory.limit_in_bytes', limitBytes)
+      this.setLimit(limitBytes, extraBytes)
       if (!IS_VERSION_2) this.#write('memory.swappiness', 0)
-      // Forbid swap if the file for the swap limit exists. A kernel without swap accounting lacks that file.
-      const swap = IS_VERSION_2 ? 'memory.swap.max' : 'memory.memsw.limit_in_bytes'
-      if (existsSync(join(this.#folder, swap))) this.#write(swap, IS_VERSION_2 ? 0 : limitBytes)
     } catch (error) {
       rmdirSync(this.#folder)
       throw error
@@ -38,6 +37,18 @@ export class MemoryGroup implements AsyncDisposable {
   /** The number of processes in the cgroup that the kernel has killed for lack of memory. */
   get killCount(): number {
     return this.#figure(IS_VERSION_2 ? 'memory.events' : 'memory.oom_control', 'oom_kill')
+  }
+
+  /** @param extraBytes how much more than `limitBytes` the kernel allows */
+  setLimit(limitBytes: number, extraBytes: number): void {
+    this.limitBytes = limitBytes
+    // Forbid swap if the file for the swap limit exists. A kernel without swap accounting lacks that file.
+    const swap = IS_VERSION_2 ? 'memory.swap.max' : 'memory.memsw.limit_in_bytes'
+    const hasSwap = existsSync(join(this.#folder, swap))
+    // In version 1, the limit of memory and swap together must never be below that of the memory.
+    if (hasSwap && !IS_VERSION_2) this.#write(swap, -1)
+    this.#write(IS_VERSION_2 ? 'memory.max' : 'memory.limit_in_bytes', limitBytes + extraBytes)
+    if (hasSwap) this.#write(swap, IS_VERSION_2 ? 0 : limitBytes + extraBytes)
   }
 
   /** Makes later processes join a child cgroup without a limit of its own, like a service in a systemd slice. */

@@ -16,15 +16,14 @@ export class Meter implements Disposable {
   /** Text that is appended to the output line of the current phase. */
   remark = ''
   readonly #groups: ReadonlyMap<string, MemoryGroup>
-  readonly #limitBytes: number
   readonly #timer = setInterval(() => this.#sample(), SAMPLE_MS)
   #hasEnded = false
+  #hasExceeded = false
   #beganMs = performance.now()
   #peak = { id: '', bytes: 0 }
 
-  constructor(groups: ReadonlyMap<string, MemoryGroup>, limitBytes: number) {
+  constructor(groups: ReadonlyMap<string, MemoryGroup>) {
     this.#groups = groups
-    this.#limitBytes = limitBytes
   }
 
   get phaseMs(): number {
@@ -58,13 +57,16 @@ export class Meter implements Disposable {
     const seconds = (this.phaseMs / 1000).toFixed(1)
     const megabytes = (bytes / MB).toFixed(0)
     say(
-      `  ${phase.padEnd(26)}${seconds.padStart(6)} s${megabytes.padStart(6)} MB  ${id.padEnd(7)}${remark}`.trimEnd(),
+      `  ${phase.padEnd(44)}${seconds.padStart(6)} s${megabytes.padStart(6)} MB  ${id.padEnd(7)}${remark}`.trimEnd(),
     )
-    if (bytes > this.#limitBytes) this.excesses.push(phase)
+    if (this.#hasExceeded) this.excesses.push(phase)
+    this.#hasExceeded = false
   }
 
   #sample(): void {
-    for (const [id, { anonymousBytes: bytes }] of this.#groups)
+    for (const [id, { anonymousBytes: bytes, limitBytes }] of this.#groups) {
       if (bytes > this.#peak.bytes) this.#peak = { id, bytes }
+      this.#hasExceeded ||= bytes > limitBytes
+    }
   }
 }

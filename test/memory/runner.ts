@@ -9,6 +9,7 @@ import { LimitedCluster, type Setting } from './limited-cluster.ts'
 import { Meter } from './meter.ts'
 import { CALLS } from './operations/calls.ts'
 import { COMMANDS } from './operations/commands.ts'
+import { CROWDS } from './operations/crowds.ts'
 import { GATEWAY } from './operations/gateway.ts'
 import { MEMBERS } from './operations/members.ts'
 import type { Operations } from './operations/operation.ts'
@@ -16,8 +17,10 @@ import type { Plan } from './plan.ts'
 import { MB } from './values.ts'
 import { Workload } from './workload.ts'
 
-export const OPERATIONS: Operations = { ...COMMANDS, ...MEMBERS, ...CALLS, ...GATEWAY }
+export const OPERATIONS: Operations = { ...COMMANDS, ...MEMBERS, ...CALLS, ...GATEWAY, ...CROWDS }
 
+/** The operations that count the entries, so that the background load must not add any. */
+const COUNTING = ['restart-all', 'restart-smaller', 'crowds']
 /** The time limit for one phase. The limit is generous, because it is meant only to end a phase that hangs. */
 const PHASE_MS_MAX = 300_000
 
@@ -34,7 +37,7 @@ export async function runSeed(plan: Plan, setting: Setting, signal: AbortSignal)
 
 async function findProblems(plan: Plan, limited: LimitedCluster, signal: AbortSignal): Promise<string[]> {
   await using cluster = limited
-  using meter = new Meter(cluster.groups, plan.limitBytes)
+  using meter = new Meter(cluster.groups)
   const problems: string[] = []
   let hasEnded = false
   void perform(plan, cluster, meter)
@@ -58,7 +61,7 @@ async function perform(plan: Plan, cluster: LimitedCluster, meter: Meter): Promi
   const { pages, values } = workload
   const underLoad = async (name: string, work: () => Promise<void> | undefined): Promise<void> => {
     meter.begin(name)
-    const stallMs = await workload.during(Promise.resolve(work()), name !== 'restart-all')
+    const stallMs = await workload.during(Promise.resolve(work()), !COUNTING.includes(name))
     const { bytes } = await cache.stats()
     meter.remark = `data ${Math.round(bytes / MB)} MB, longest stall ${Math.round(stallMs)} ms  ${refusals.take()}`
   }

@@ -5,9 +5,12 @@
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
+import type { ConnectionShare } from '../../kernel/memory/connection-budget.ts'
 import type { StreamPings } from './stream-pings.ts'
 
 export interface CarrierEvents {
+  /** How many bytes are missing from the message that is being received, and has its buffer already. */
+  readonly missingBytes: number
   /**
    * Receives the bytes from `start` to `end`. The bytes are valid only until this method returns, unless they are
    * retained with `keep`.
@@ -51,6 +54,10 @@ export interface Carrier extends Outlet {
    * opened the stream does not support such pings.
    */
   readonly pings?: StreamPings | undefined
+  /** The memory of the bytes that wait: those that are queued, and those that have arrived while the stream is paused. */
+  readonly heldBytes: number
+  /** Makes an accepted carrier take only as much from its peer as the budget allows. */
+  limitBy?(share: ConnectionShare): void
   /** Starts reporting to `events`. Data that has already arrived may be delivered during this call. */
   start(events: CarrierEvents): void
   /**

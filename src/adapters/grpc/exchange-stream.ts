@@ -10,6 +10,7 @@
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { ConnectionShare, Holder } from '../../kernel/memory/connection-budget.ts'
 import { isLent, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { noteAllocated, noteTraffic } from '../system/allocated-bytes.ts'
@@ -33,7 +34,7 @@ const CLOSE_TIMEOUT_MS = 2_000
  */
 type State = 'connecting' | 'open' | 'closing' | 'aborted' | 'closed'
 
-export abstract class ExchangeStream extends MessageReader implements FrameStream, CarrierEvents {
+export abstract class ExchangeStream extends MessageReader implements FrameStream, CarrierEvents, Holder {
   readonly copies = true
   readonly isNetwork = true
   protected state: State
@@ -54,7 +55,11 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   #outlet: Outlet
   #carrier: Carrier | undefined
   #timer: NodeJS.Timeout | undefined
+  #share: ConnectionShare | undefined
   #paused = false
+  /** Whether the next message waits until the budget has room for it. */
+  #awaitsRoom = false
+  #isPausedBriefly = false
   #aboveMark = false
   /**
    * Whether the peer has finished sending. If the stream is paused, the call of `remoteEnded` waits until the stream
@@ -74,6 +79,32 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
 
   get queuedBytes(): number {
     return this.state === 'closed' || this.state === 'aborted' ? 0 : this.#outlet.queuedBytes
+  }
+
+  get heldBytes(): number {
+    if (this.state === 'aborted') return 0
+    return this.assemblingBytes + (this.#carrier?.heldBytes ?? 0)
+  }
+
+  get awaitsPeer(): boolean {
+    return this.queuedBytes > 0 || (this.assemblingBytes > 0 && this.isReading())
+  }
+
+  limitBy(share: ConnectionShare): void {
+    if (!this.#isOpen() || this.#share !== undefined) return
+    this.#share = share
+    share.add(this)
+    this.#carrier?.limitBy?.(share)
+  }
+
+  proceed(): void {
+    this.#awaitsRoom = false
+    if (this.#paused) this.#carrier?.pause(this.#isPausedBriefly)
+    else this.#resumeCarrier()
+  }
+
+  cancel(error: CacheError): void {
+    this.abort(error)
   }
 
   send(message: Uint8Array): boolean {
@@ -104,6 +135,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   pause(isBrief = false): void {
     if (!this.#isOpen()) return
     this.#paused = true
+    this.#isPausedBriefly = isBrief
     this.#carrier?.pause(isBrief)
   }
 
@@ -111,10 +143,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     if (!this.#paused) return
     this.#paused = false
     // Resume on the next tick, so that no frame is delivered synchronously from inside this call.
-    process.nextTick(() => {
-      if (!this.#paused) this.#carrier?.resume()
-      this.#checkRemoteEnd()
-    })
+    process.nextTick(() => this.#resumeCarrier())
   }
 
   close(abort = false): void {
@@ -127,6 +156,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.isUnanswered = false
     try {
       const position = this.readMessages(bytes, start, end)
+      if (this.assemblingBytes > 0 || this.#share?.bytes) this.#share?.update()
       if (this.#isOpen()) return position
     } catch (error) {
       this.rejected(toCacheError(error))
@@ -135,6 +165,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   }
 
   drained(): void {
+    if (this.#share?.bytes) this.#share.update()
     if (!this.#aboveMark) return
     this.#aboveMark = false
     if (this.#isOpen()) this.handler?.drained()
@@ -159,7 +190,14 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   protected abstract rejected(error: CacheError): void
 
   protected isReading(): boolean {
-    return !this.#paused && this.#isOpen()
+    return !this.#paused && !this.#awaitsRoom && this.#isOpen()
+  }
+
+  protected mayAssemble(): boolean {
+    if (this.#share?.mayGrow() !== false) return true
+    this.#awaitsRoom = true
+    this.#carrier?.pause(true)
+    return false
   }
 
   protected receiveMessage(bytes: Uint8Array, start: number, end: number, isInChunk: boolean): void {
@@ -190,7 +228,9 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.startTimer(CLOSE_TIMEOUT_MS, () => this.abort(this.failure))
     this.#outlet.end()
     // Resume reading. Further data is discarded, but must be read to reach the end of the stream.
-    this.resume()
+    this.#paused = false
+    this.#awaitsRoom = false
+    process.nextTick(() => this.#resumeCarrier())
   }
 
   protected abort(failure: CacheError | undefined): void {
@@ -209,6 +249,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.state = 'closed'
     this.stopTimer()
     this.#carrier?.pings?.stop()
+    this.#share?.remove(this)
     this.released()
     const { handler } = this
     this.handler = undefined
@@ -231,9 +272,17 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   /** Returns whether the send queue has room for more data. Call this method after each write. */
   #hasRoomAfterWrite(): boolean {
     this.isUnanswered = true
-    if (this.#outlet.queuedBytes <= QUEUE_HIGH_BYTES) return true
+    const { queuedBytes } = this.#outlet
+    if (queuedBytes === 0) return true
+    this.#share?.update()
+    if (queuedBytes <= QUEUE_HIGH_BYTES && this.#share?.budget.isCongested !== true) return true
     this.#aboveMark = true
     return false
+  }
+
+  #resumeCarrier(): void {
+    if (!this.#paused && !this.#awaitsRoom) this.#carrier?.resume()
+    this.#checkRemoteEnd()
   }
 
   #checkRemoteEnd(): void {

@@ -41,6 +41,10 @@ export class Http2Carrier implements Carrier {
     return this.#stream.destroyed ? 0 : this.#stream.writableLength
   }
 
+  get heldBytes(): number {
+    return Math.max(this.queuedBytes, this.#writer.heldBytes) + this.unreadBytes
+  }
+
   get unreadBytes(): number {
     return this.#stream.readableLength
   }

@@ -3,55 +3,34 @@
  * then the message (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
  */
 
+import { discardBuffer } from '../../kernel/memory/free-buffer.ts'
+
 export const PREFIX_BYTES: number = 5
 
-/**
- * The initial size of a write buffer. Whenever a message does not fit, the size is at most doubled, until a buffer
- * holds MESSAGES_PER_BUFFER such messages. Growth is gradual so that a single large message, such as the topology, does
- * not leave an idle stream with a large buffer.
- */
-const BUFFER_BYTES_MIN = 4 * 1024
-const BUFFER_BYTES_MAX = 128 * 1024
-const MESSAGES_PER_BUFFER = 8
+/** A stream keeps a write buffer of this size for itself. Larger ones come from pools, so that idle streams hold none. */
+const OWN_BYTES = 4 * 1024
 
-/** A pool of unused buffers of one size. All streams share the pool, so that an idle stream holds no such buffer. */
-class OutBufferPool {
+/** The unused buffers of one size, which all streams share. */
+interface Pool {
   readonly bytes: number
-  readonly #countMax: number
-  readonly #free: OutBuffer[] = []
-
-  constructor(bytes: number, countMax: number) {
-    this.bytes = bytes
-    this.#countMax = countMax
-  }
-
-  take(): OutBuffer {
-    return this.#free.pop() ?? emptyBuffer(this.bytes)
-  }
-
-  /**
-   * Returns a buffer to the pool.
-   * @returns false if the buffer's size does not match the pool
-   */
-  give(buffer: OutBuffer): boolean {
-    if (buffer.bytes.length !== this.bytes) return false
-    if (this.#free.length < this.#countMax) this.#free.push(buffer)
-    return true
-  }
+  readonly countMax: number
+  readonly free: OutBuffer[]
 }
 
 /**
- * The shared buffer pools. A BURSTS buffer holds many small frames that are sent in quick succession. A RESPONSES
- * buffer holds one full response frame, with room for a last value that takes the frame over its target size.
+ * The sizes double, so that a message that has to wait holds at most twice its size. The largest buffer takes one full
+ * response frame, with room for a last value that takes the frame over its target size.
  */
-const BURSTS = new OutBufferPool(BUFFER_BYTES_MAX, 16)
-const RESPONSES = new OutBufferPool(336 * 1024, 8)
-/** An empty placeholder, which a writer holds after it has given its buffer back to the BURSTS pool. */
-const RETURNED = emptyBuffer(0)
+const POOLS: readonly Pool[] = [8, 16, 33, 66, 132, 336].map((kib) => ({
+  bytes: kib * 1024,
+  countMax: Math.max(8, Math.floor(1024 / kib)),
+  free: [],
+}))
 
 /** A buffer with consecutive messages that wait to be written. */
 interface OutBuffer {
   readonly bytes: Uint8Array
+  readonly pool: Pool | undefined
   used: number
   /** The number of messages in this buffer that have not been written yet. */
   unwritten: number
@@ -63,8 +42,9 @@ interface OutBuffer {
  * several times a second on a busy node.
  */
 export class MessageWriter {
-  #buffer: OutBuffer = emptyBuffer(0)
-  #spare: OutBuffer | undefined
+  /** The size of the buffers with unwritten messages. */
+  heldBytes = 0
+  #own: OutBuffer | undefined
   /** The buffers of unwritten messages, in order. */
   readonly #queue: OutBuffer[] = []
   /**
@@ -75,9 +55,10 @@ export class MessageWriter {
     const buffer = this.#queue.shift()
     if (buffer === undefined || --buffer.unwritten > 0) return
     buffer.used = 0
-    if (buffer === this.#buffer && buffer.bytes.length === BURSTS.bytes) this.#buffer = RETURNED
-    if (buffer === this.#buffer || BURSTS.give(buffer) || RESPONSES.give(buffer)) return
-    if (buffer.bytes.length < BUFFER_BYTES_MAX) this.#spare = buffer
+    this.heldBytes -= buffer.bytes.length
+    const { pool } = buffer
+    if (pool !== undefined && pool.free.length < pool.countMax) pool.free.push(buffer)
+    else if (buffer !== this.#own) discardBuffer(buffer.bytes.buffer)
   }
 
   /**
@@ -92,30 +73,23 @@ export class MessageWriter {
   }
 
   #take(length: number): Uint8Array {
-    let buffer = this.#buffer
-    if (length > BUFFER_BYTES_MAX) {
-      buffer = length <= RESPONSES.bytes ? RESPONSES.take() : emptyBuffer(length)
-    } else if (length > buffer.bytes.length - buffer.used) {
-      buffer = this.#nextBuffer(length)
-      this.#buffer = buffer
-    }
+    const last = this.#queue.at(-1)
+    const buffer =
+      last !== undefined && length <= last.bytes.length - last.used ? last : this.#nextBuffer(length)
     const start = buffer.used
     buffer.used += length
-    buffer.unwritten++
+    if (buffer.unwritten++ === 0) this.heldBytes += buffer.bytes.length
     this.#queue.push(buffer)
     return buffer.bytes.subarray(start, start + length)
   }
 
   #nextBuffer(length: number): OutBuffer {
-    if (this.#buffer === RETURNED && length > BUFFER_BYTES_MIN) return BURSTS.take()
-    const spare = this.#spare
-    this.#spare = undefined
-    if (spare !== undefined && length <= spare.bytes.length) return spare
-    const ample = Math.max(
-      BUFFER_BYTES_MIN,
-      Math.min(MESSAGES_PER_BUFFER * length, 2 * this.#buffer.bytes.length),
-    )
-    return ample >= BUFFER_BYTES_MAX ? BURSTS.take() : emptyBuffer(Math.max(length, ample))
+    if (length <= OWN_BYTES && this.#queue.length === 0) {
+      this.#own ??= emptyBuffer(OWN_BYTES)
+      return this.#own
+    }
+    const pool = POOLS.find(({ bytes }) => length <= bytes)
+    return pool?.free.pop() ?? emptyBuffer(pool?.bytes ?? length, pool)
   }
 }
 
@@ -137,6 +111,6 @@ export function bigEndianAt(bytes: Uint8Array, at: number): number {
   return value >>> 0
 }
 
-function emptyBuffer(length: number): OutBuffer {
-  return { bytes: new Uint8Array(Buffer.allocUnsafeSlow(length).buffer), used: 0, unwritten: 0 }
+function emptyBuffer(length: number, pool?: Pool): OutBuffer {
+  return { bytes: new Uint8Array(Buffer.allocUnsafeSlow(length).buffer), pool, used: 0, unwritten: 0 }
 }

@@ -5,12 +5,13 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { OWN_BUFFER_BYTES_MAX, SpareBuffers } from '../../kernel/memory/spare-buffers.ts'
+import { ALLOWANCE_BYTES } from '../../kernel/memory/connection-budget.ts'
+import { OWN_BUFFER_BYTES_MAX, SPARES } from '../../kernel/memory/spare-buffers.ts'
 import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
 
-const SPARES = new SpareBuffers()
-
 export abstract class MessageReader {
+  /** The length of the message that is being assembled, or 0. */
+  protected assemblingBytes = 0
   readonly #messageBytesMax: number
   /** The number of bytes received so far of a message that spans chunks, including its prefix. */
   #partialBytes = 0
@@ -25,6 +26,12 @@ export abstract class MessageReader {
     this.#messageBytesMax = messageBytesMax
   }
 
+  get missingBytes(): number {
+    return this.assemblingBytes === 0 ? 0 : PREFIX_BYTES + this.assemblingBytes - this.#partialBytes
+  }
+
+  /** Returns whether a message that spans chunks may get a large buffer. If not, `isReading` must turn false. */
+  protected abstract mayAssemble(): boolean
   /** Returns whether the next message may be delivered. */
   protected abstract isReading(): boolean
   /**
@@ -70,8 +77,12 @@ export abstract class MessageReader {
       this.#prefix[this.#partialBytes++] = bytes[at++] as number
     if (this.#partialBytes < PREFIX_BYTES) return at
     const length = this.#lengthAt(this.#prefix, 0)
-    if (this.#buffer === undefined || this.#buffer.length < length)
-      this.#buffer = SPARES.take(length) ?? new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
+    if (this.#buffer === undefined || this.#buffer.length < length) {
+      // Ask only once a byte of the message is there, because the rest of this chunk is what brings the reader back.
+      if (length > ALLOWANCE_BYTES && (at === end || !this.mayAssemble())) return at
+      this.#buffer = length > OWN_BUFFER_BYTES_MAX ? SPARES.take(length) : new Uint8Array(length)
+    }
+    this.assemblingBytes = length
     const buffer = this.#buffer
     const filled = this.#partialBytes - PREFIX_BYTES
     const count = Math.min(length - filled, end - at)
@@ -79,6 +90,7 @@ export abstract class MessageReader {
     this.#partialBytes += count
     if (filled + count === length) {
       this.#partialBytes = 0
+      this.assemblingBytes = 0
       this.receiveMessage(buffer, 0, length, false)
       if (this.#buffer === buffer && buffer.length > OWN_BUFFER_BYTES_MAX) {
         this.giveUpBuffer()

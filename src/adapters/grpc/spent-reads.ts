@@ -10,8 +10,7 @@
  * of the buffer is retained.
  */
 
-import { MessageChannel } from 'node:worker_threads'
-import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
+import { discardBuffer } from '../../kernel/memory/free-buffer.ts'
 
 export class SpentReads {
   readonly #isAlone: () => boolean
@@ -34,19 +33,11 @@ export class SpentReads {
     this.#current = buffer
     const isKept = this.#isKept
     this.#isKept = false
-    if (!isKept && spent instanceof ArrayBuffer && this.#isAlone()) free(spent)
+    if (!isKept && spent !== undefined && this.#isAlone()) discardBuffer(spent)
   }
 
   /** Prevents the current read buffer from being freed, because a view of the buffer may still be in use. */
   keep(): void {
     this.#isKept = true
   }
-}
-
-const nowhere = new MessageChannel().port1
-nowhere.close()
-
-function free(buffer: ArrayBuffer): void {
-  // As a fallback, transfer the buffer to a closed message port, which detaches and discards the buffer.
-  if (!freeBuffer(buffer)) nowhere.postMessage(undefined, [buffer])
 }

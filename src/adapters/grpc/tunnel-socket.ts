@@ -7,11 +7,10 @@ import type { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { CacheError } from '../../kernel/errors.ts'
+import { OWN_BUFFER_BYTES_MAX, SPARES } from '../../kernel/memory/spare-buffers.ts'
 import type { Dialer, FrameHandler, FrameStream, RelayRoute } from '../../wire/transport.ts'
 import { openTunnel, sendTunnelData, TUNNEL_CHUNK_BYTES, tunnelDataOf } from '../../wire/tunnel.ts'
 
-/** The tunnel is paused while more than this many bytes are unread. */
-const UNREAD_BYTES_MAX = 128 * 1024
 /** The owner of the attempt usually aborts it sooner. */
 const CONNECT_TIMEOUT_MS = 8000
 
@@ -30,7 +29,7 @@ export class TunnelSocket extends Duplex {
   bytesWritten = 0
   /** Receives the frames and events of the tunnel. */
   readonly handler: FrameHandler = {
-    frame: (body) => this.#receive(Buffer.from(tunnelDataOf(body))),
+    frame: (body) => this.#receive(tunnelDataOf(body)),
     drained: () => this.#send(),
     closed: (error) => this.#onClosed(error),
   }
@@ -41,7 +40,8 @@ export class TunnelSocket extends Duplex {
 
   /** @param address the other end of the connection, as `host:port` */
   constructor(tunnel: FrameStream, address: string) {
-    super({ allowHalfOpen: false, readableHighWaterMark: UNREAD_BYTES_MAX })
+    // The tunnel is paused as soon as bytes are unread, because its stream counts what waits and this socket does not.
+    super({ allowHalfOpen: false, readableHighWaterMark: 0 })
     const colon = address.lastIndexOf(':')
     this.remoteAddress = address.slice(0, colon)
     this.remotePort = Number(address.slice(colon + 1))
@@ -78,9 +78,15 @@ export class TunnelSocket extends Duplex {
   }
 
   /** Delivers on the next tick, because TLS decrypts into the shared read buffer, which still holds the outer read. */
-  #receive(bytes: Buffer): void {
+  #receive(data: Uint8Array): void {
+    const spare = data.length > OWN_BUFFER_BYTES_MAX ? SPARES.take(data.length) : undefined
+    spare?.set(data)
+    const bytes = spare === undefined ? Buffer.from(data) : Buffer.from(spare.buffer, 0, data.length)
     process.nextTick(() => {
-      if (!this.destroyed && !this.push(bytes)) this.#tunnel.pause()
+      if (this.destroyed) return
+      // `push` returns true only if the reader has taken the bytes. TLS and both kinds of HTTP/2 copy what they keep.
+      if (!this.push(bytes)) this.#tunnel.pause()
+      else if (spare !== undefined) SPARES.give(spare)
     })
   }
 

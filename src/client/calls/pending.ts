@@ -50,6 +50,8 @@ export interface Call {
   readonly isWrite: boolean
   /** Whether the call's message is on its way to a node. Only that node can tell whether it may be sent again. */
   readonly mayBePublished?: boolean
+  /** Identifies the channel to which the call publishes messages. */
+  readonly channel?: string | undefined
   /** Whether the call reads exactly one key. */
   readonly isSingleRead?: boolean
   /** `bulk` if the value may be too large for an operations stream. */

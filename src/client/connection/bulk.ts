@@ -363,6 +363,9 @@ class Transfer implements Call {
   get isWrite(): boolean {
     return this.call.isWrite
   }
+  get channel(): string | undefined {
+    return this.call.channel
+  }
   get mayBePublished(): boolean {
     return this.call.mayBePublished === true
   }

@@ -91,7 +91,7 @@ export class Connection implements RoutedConnection {
     this.#ports = ports
     this.#events = events
     this.#connectTimeout = new ConnectLimit(ports.slowAddresses, ports.firstAttemptMs)
-    this.route = new Route(this, link.address, ports, events.relays)
+    this.route = new Route(this, ports, events.relays)
     this.batcher = new Batcher({
       link,
       clock: ports.clock,

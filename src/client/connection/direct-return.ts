@@ -25,6 +25,7 @@ export interface ReturningConnection {
 }
 
 export interface ReturnContext {
+  address(): string
   target(): Target | undefined
   isAdvertised(): boolean
   hasDirectLink(nodeId: string): boolean
@@ -45,7 +46,6 @@ export class DirectReturn {
   /** Whether the connection is leaving its relay at this moment. */
   isReturning = false
   readonly #connection: ReturningConnection
-  readonly #address: string
   readonly #ports: ConnectionPorts
   readonly #context: ReturnContext
   #timer: Timer | undefined
@@ -58,14 +58,8 @@ export class DirectReturn {
   #relayedSinceMs: number | undefined
   #directSinceMs = Number.NEGATIVE_INFINITY
 
-  constructor(
-    connection: ReturningConnection,
-    address: string,
-    ports: ConnectionPorts,
-    context: ReturnContext,
-  ) {
+  constructor(connection: ReturningConnection, ports: ConnectionPorts, context: ReturnContext) {
     this.#connection = connection
-    this.#address = address
     this.#ports = ports
     this.#context = context
   }
@@ -79,7 +73,7 @@ export class DirectReturn {
       Math.max(0, this.#relayedSinceMs + WARN_AFTER_MS - nowMs),
       () =>
         this.#context.warn(
-          `this client has not reached ${this.#context.target()?.nodeId ?? 'a node'} at ${this.#address} for a minute, so the node at ${relayAddress} relays its calls. That costs a hop: for full speed, make the address of every node reachable from this machine`,
+          `this client has not reached ${this.#context.target()?.nodeId ?? 'a node'} at ${this.#context.address()} for a minute, so the node at ${relayAddress} relays its calls. That costs a hop: for full speed, make the address of every node reachable from this machine`,
         ),
     )
     this.#planProbe()
@@ -125,7 +119,7 @@ export class DirectReturn {
   }
 
   #dial(target: Target): void {
-    const route = { address: this.#address, isAdvertised: this.#context.isAdvertised() }
+    const route = { address: this.#context.address(), isAdvertised: this.#context.isAdvertised() }
     this.#dialledMs = this.#ports.clock.nowMs()
     this.#probe = startProbe(this.#ports, target, route, (proven) =>
       proven ? this.#leave(proven) : this.#planProbe(),

@@ -28,6 +28,7 @@ import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 import type { Credentials } from './credentials.ts'
 import type { RouteContext } from './route-context.ts'
 import type { TurnClock } from './turn-clock.ts'
+import { UnconfirmedMessages } from './unconfirmed-messages.ts'
 
 /** UNAVAILABLE answers that are further apart than this count as separate outages. */
 const OUTAGE_GAP_MS = 60_000
@@ -112,6 +113,7 @@ export class NodeLink implements BulkHost {
    * stream.
    */
   readonly #mediumUploads: BulkTransfers
+  readonly #unconfirmedMessages = new UnconfirmedMessages()
   #mediumBytesMax = 0
   readonly #options: LinkOptions
   readonly #events: LinkEvents
@@ -186,6 +188,7 @@ export class NodeLink implements BulkHost {
 
   submit(call: Call, slot: number, target: Target): void {
     if (this.awaitsFence && !readsKeys(call)) throw this.operations.downError ?? this.#fenceError()
+    if (call.channel !== undefined) this.#requireOrder(call, call.channel)
     if (call.lane !== 'bulk') {
       this.operations.submit(call, slot, target)
       return
@@ -284,6 +287,15 @@ export class NodeLink implements BulkHost {
     )
   }
 
+  /** @throws CacheError OVERLOADED, so that the message is tried again, if it could overtake an earlier one */
+  #requireOrder(call: Call, channel: string): void {
+    const isBulk = call.lane === 'bulk' && !this.#isMedium(call as BulkCall)
+    const connection = isBulk ? this.bulk.connection : this.operations
+    if (!this.#unconfirmedMessages.holdsBack(channel, connection?.batcher.ring)) return
+    const text = `an earlier message of this channel is still on its way to node ${this.name}: raise timeout for large messages`
+    throw new CacheError('OVERLOADED', text, { node: this.name })
+  }
+
   /** Whether the call has a value to upload for which the stream of operations has room. */
   #isMedium({ upload }: BulkCall): boolean {
     if (upload === undefined || !this.operations.isReady) return false
@@ -350,11 +362,18 @@ export class NodeLink implements BulkHost {
         if (near !== undefined) call.forget?.(near, slot, stream)
       },
       onFailure: (call, slot, error, stage) => {
+        if (stage === 'lost') this.#unconfirmedMessages.add(call, connection.batcher.ring)
         if (call.lane === 'operations') this.reportFailure(call, slot, error, stage)
         else transfers.onFailure(call, error, stage)
       },
-      answeredLate: (ring, requestId) => this.#events.answeredLate(ring, requestId),
-      replaced: (ring) => this.#events.replaced(ring),
+      answeredLate: (ring, requestId) => {
+        this.#unconfirmedMessages.onAnswer(ring.find(requestId)?.call)
+        this.#events.answeredLate(ring, requestId)
+      },
+      replaced: (ring) => {
+        this.#unconfirmedMessages.onReplaced(ring)
+        this.#events.replaced(ring)
+      },
       onValueChunk: (requestId, bytes) => {
         if (lane !== 'bulk') throw new CacheError('PROTOCOL_ERROR', 'a VALUE frame outside a bulk stream')
         transfers.onValueChunk(requestId, bytes)
@@ -392,13 +411,14 @@ export class NodeLink implements BulkHost {
 
   /**
    * Checks that the bulk stream reached the same node as the operations stream, which a load balancer may not ensure.
-   * If not, both streams end, so that the client tries the node's own address, and then a relay.
+   * If not, the bulk stream tries the node's own address, and then a relay. The operations stream stays, with its
+   * subscriptions and near caches, unless there are no relays to fall back on.
    */
   #requireSameNode({ nodeId, version }: Welcome): void {
     if (this.connectedNodeId === undefined || this.connectedNodeId === nodeId) return
     const why = `${this.address} leads to several nodes: give the client an address for each node`
     this.isBalanced ||= version >= RELAY_VERSION && this.#events.relays.isEnabled
-    this.operations.giveUp(why)
+    if (!this.isBalanced) this.operations.giveUp(why)
     throw new CacheError('UNAVAILABLE', why)
   }
 

@@ -79,11 +79,15 @@ export class Relays {
     const { links, random, status } = this.#options
     // Each client begins with another relay, so that the relayed traffic is spread over the nodes.
     let turn: number | undefined
+    // A load balancer would hardly send the bulk stream to the node of the operations stream.
+    const address = (): string =>
+      (lane === 'bulk' && link.isBalanced && this.#targetOf(link)?.address) || link.address
     return {
+      address,
       target: () => this.#targetOf(link),
-      isAdvertised: () => !links.seedAddresses.includes(link.address) && this.#entrances().length > 0,
+      isAdvertised: () => !links.seedAddresses.includes(address()) && this.#entrances().length > 0,
       entrance: () => (this.#hasRelayed || link.incarnation === '' ? this.#entrance() : undefined),
-      entranceAt: (address) => this.#asEntrance(this.#givenLinks().find((one) => one.address === address)),
+      entranceAt: (given) => this.#asEntrance(this.#givenLinks().find((one) => one.address === given)),
       handshakeMsOf: (relay) =>
         links.all.find(({ address }) => address === relay)?.operations.route.handshakeMs ?? 0,
       onRelayed: () => {

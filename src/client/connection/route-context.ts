@@ -30,6 +30,8 @@ export interface Entrance {
 }
 
 export interface RouteContext {
+  /** The address to dial without a relay. */
+  address(): string
   /** Whether the client knows the connection's address only from the topology, and may be outside its network. */
   isAdvertised(): boolean
   /** Returns one of the client's entrances, unless it reaches an advertised address. */

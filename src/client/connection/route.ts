@@ -97,7 +97,6 @@ export class Route {
   /** Whether an open stream has fallen silent, and its first tunnel is being opened. */
   isEvading = false
   readonly #connection: RoutedConnection
-  readonly #address: string
   readonly #ports: ConnectionPorts
   readonly #context: RouteContext
   readonly #return: DirectReturn
@@ -111,12 +110,11 @@ export class Route {
   #pongMs = Number.NEGATIVE_INFINITY
   #trouble: Trouble | undefined
 
-  constructor(connection: RoutedConnection, address: string, ports: ConnectionPorts, context: RouteContext) {
+  constructor(connection: RoutedConnection, ports: ConnectionPorts, context: RouteContext) {
     this.#connection = connection
-    this.#address = address
     this.#ports = ports
     this.#context = context
-    this.#return = new DirectReturn(connection, address, ports, context)
+    this.#return = new DirectReturn(connection, ports, context)
   }
 
   /** Whether a relay may soon help, so that calls should wait although the attempts to connect have failed. */
@@ -154,7 +152,7 @@ export class Route {
     this.#beginTrouble()
     this.relayAddress = (proven ?? target) && relayAddress
     if (target === undefined || relayAddress === undefined)
-      return { address: this.#address, isAdvertised: this.#context.isAdvertised(), leastMs: 0 }
+      return { address: this.#context.address(), isAdvertised: this.#context.isAdvertised(), leastMs: 0 }
     // The target's certificate names its advertised address, which need not be the address of this connection.
     const request = encodeRelay({ ...target, token })
     const leastMs = Math.ceil(TUNNEL_HANDSHAKES * this.#context.handshakeMsOf(relayAddress))
@@ -201,7 +199,10 @@ export class Route {
       trouble.isFinal = !error.retryable
     }
     if (error.retryable || !this.#mayRelay()) return error
-    return new CacheError('UNAVAILABLE', error.message, { node: error.node ?? this.#address, cause: error })
+    return new CacheError('UNAVAILABLE', error.message, {
+      node: error.node ?? this.#context.address(),
+      cause: error,
+    })
   }
 
   /** The topology lists a new process of the node, so earlier answers about it no longer count. */
@@ -389,7 +390,7 @@ export class Route {
   #probeDirectWay(trouble: Trouble): void {
     const target = this.#context.target()
     if (target === undefined) return
-    const route = { address: this.#address, isAdvertised: this.#context.isAdvertised() }
+    const route = { address: this.#context.address(), isAdvertised: this.#context.isAdvertised() }
     trouble.directProbe ??= startProbe(this.#ports, target, route, (proven) => {
       trouble.directProbe = undefined
       if (proven !== undefined) this.#connection.reconnect('can be reached without a relay', proven)

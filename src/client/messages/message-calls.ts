@@ -18,6 +18,10 @@ function isEarlier({ streamVersion }: Link): boolean {
   return streamVersion > 0 && streamVersion < SIGNALS_VERSION
 }
 
+export function channelIdOf({ name, prefix }: RegionHandle, channel: string): string {
+  return `${name}\n${prefix}${channel}`
+}
+
 /** A message, encoded. */
 export interface EncodedMessage {
   readonly codec: number
@@ -36,6 +40,7 @@ export class PublishCall extends DescribedCall<number> {
   readonly upload: PooledCopy | undefined
   readonly origin: unknown = this
   uploadId = 0
+  readonly channel: string
   /** Whether a node may have published the messages, or may still do so. */
   mayBePublished = false
 
@@ -66,6 +71,7 @@ export class PublishCall extends DescribedCall<number> {
       explain: (error, wasLost) => (wasLost ? outcomeUnknownError(error) : error),
     })
     this.upload = upload
+    this.channel = channelIdOf(region, channel)
     this.lane = upload === undefined ? 'operations' : 'bulk'
   }
 

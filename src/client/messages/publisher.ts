@@ -14,7 +14,7 @@ import { type PendingBudget, reserve } from '../calls/pending.ts'
 import { signalError } from '../calls/signals.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { PublishOptions } from '../options/client-options.ts'
-import { type EncodedMessage, outcomeUnknownError, PublishCall } from './message-calls.ts'
+import { channelIdOf, type EncodedMessage, outcomeUnknownError, PublishCall } from './message-calls.ts'
 
 /** The most bytes of messages in one request. A larger message is sent alone. */
 const REQUEST_BYTES_TARGET = 40 * 1024
@@ -158,7 +158,7 @@ export class Publisher {
   }
 
   #queueOf(region: RegionHandle, channel: string): ChannelQueue {
-    const key = `${region.name}\n${region.prefix}${channel}`
+    const key = channelIdOf(region, channel)
     const existingQueue = this.#queues.get(key)
     if (existingQueue !== undefined) return existingQueue
     const queue: ChannelQueue = { key, region, channel, waiting: new Set(), inFlight: [], call: undefined }

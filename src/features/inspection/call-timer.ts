@@ -3,8 +3,8 @@
  *
  * Reading the clock for every operation would be costly, yet no slow call may be missed. A plain read takes
  * microseconds, so it is slow only if its whole frame is, and timing the frame's last operation is enough. Operations
- * that wait, or whose time depends on the stored data, are timed individually. A waiting call occupies a reusable slot,
- * so it normally allocates nothing.
+ * that wait, or whose time depends on the stored data, are timed individually. The records of waiting calls are reused,
+ * so a call normally allocates nothing.
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
@@ -67,8 +67,7 @@ const KIND_BY_OPCODE: readonly CallKind[] = Array.from({ length: 256 }, (_, opco
 })
 
 class Call {
-  /** The request id is −1 while the slot is free. */
-  requestId = -1
+  requestId = 0
   opcode = 0
   regionId = 0
   /** The counter in a write's operation id, which is the same in its retries. It is 0 for other calls. */
@@ -84,6 +83,9 @@ class Call {
   arrivedMs = 0
   begunMs = 0
 }
+
+/** All streams share the unused records. Otherwise each would keep as many as its largest burst has needed. */
+const spareCalls: Call[] = []
 
 export class CallTimer implements CallObserver {
   /** The arrival time of the frame whose operations are running. */
@@ -200,7 +202,7 @@ export class CallTimer implements CallObserver {
     if (nowMs - this.#newerCount.atMs < RATE_PERIOD_MS) return
     this.#olderCount = this.#newerCount
     this.#newerCount = { operations: this.#operationCount, atMs: nowMs }
-    if (this.#slots.every((call) => call === undefined || call.requestId < 0)) this.#slots = []
+    if (this.#slots.every((call) => call === undefined)) this.#slots = []
   }
 
   #countKey(op: Operation, body: Uint8Array, weight: number): void {
@@ -239,15 +241,15 @@ export class CallTimer implements CallObserver {
       const slots = this.#slots
       if (slots.length > 0) {
         const at = requestId & (slots.length - 1)
-        const call = slots[at] ?? new Call()
-        slots[at] = call
-        if (call.requestId < 0) return call
+        if (slots[at] === undefined) {
+          slots[at] = spareCalls.pop() ?? new Call()
+          return slots[at]
+        }
         if (slots.length === SLOTS_MAX) return undefined
       }
       this.#slots = new Array<Call | undefined>(Math.max(SLOTS_MIN, 2 * slots.length)).fill(undefined)
       for (const call of slots)
-        if (call !== undefined && call.requestId >= 0)
-          this.#slots[call.requestId & (this.#slots.length - 1)] = call
+        if (call !== undefined) this.#slots[call.requestId & (this.#slots.length - 1)] = call
     }
   }
 
@@ -257,9 +259,12 @@ export class CallTimer implements CallObserver {
     return call?.requestId === requestId ? call : undefined
   }
 
+  /** The record is valid until the next call begins to wait. */
   #takeWaitingCall(requestId: number): Call | undefined {
     const call = this.#findWaitingCall(requestId)
-    if (call !== undefined) call.requestId = -1
+    if (call === undefined) return undefined
+    this.#slots[requestId & (this.#slots.length - 1)] = undefined
+    if (spareCalls.length < SLOTS_MAX) spareCalls.push(call)
     return call
   }
 

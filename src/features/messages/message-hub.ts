@@ -12,6 +12,7 @@ import type { LargeValue } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { checkKey } from '../../replication/primary/write-limits.ts'
 import { Outcome, type OutcomeSink } from '../../replication/state/clients/outcome.ts'
@@ -23,20 +24,17 @@ import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { encodeMessage, encodeSignal, MESSAGE_BYTES_MAX, SIGNALS_VERSION } from '../../wire/messages.ts'
 import { Flag, NameKind, Opcode, type Operation } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
-import { LargeMessages } from './large-messages.ts'
-import type { MessageBudget, MessageOutbox } from './message-outbox.ts'
+import type { MessageOutbox } from './message-outbox.ts'
+import { SharedMessages } from './shared-messages.ts'
 import { SubscriberHandover, type SubscriberHandoverPorts } from './subscriber-handover.ts'
 import { type Destination, type Subscription, SubscriptionTable } from './subscription-table.ts'
 
-/** Queued messages may take QUEUE_MEMORY_SHARE of the node's memory limit, or this many bytes if that is more. */
-const QUEUE_BYTES_MIN = 16 * 1024 * 1024
-const QUEUE_MEMORY_SHARE = 1 / 16
 /** A publication waits for subscribers that are moving for this long at most, and for half of its timeout. */
 const HOLD_MS_MAX = 1000
 
 export interface MessageHubPorts extends Pick<SubscriberHandoverPorts, 'replicator' | 'scheduler' | 'calls'> {
   readonly clock: Clock
-  readonly memoryLimitBytes: number
+  readonly connections: ConnectionBudget
   readonly replicas: ReplicaAccess
   readonly keyBytesMax: number
   readonly brokenRules?: BrokenRules | undefined
@@ -58,10 +56,9 @@ interface DelayedPublication {
 
 export class MessageHub {
   readonly #ports: MessageHubPorts
-  readonly #queueBudget: MessageBudget
   readonly #writer = new ByteWriter(1024)
   readonly #table = new SubscriptionTable()
-  readonly #largeMessages: LargeMessages
+  readonly #messages: SharedMessages
   readonly handover: SubscriberHandover
   /** The publications that wait for the confirmation that this node is still primary, in order. */
   readonly #delayedPublications = new Map<Replica, DelayedPublication[]>()
@@ -70,11 +67,7 @@ export class MessageHub {
 
   constructor(ports: MessageHubPorts) {
     this.#ports = ports
-    this.#queueBudget = {
-      bytesMax: Math.max(QUEUE_BYTES_MIN, ports.memoryLimitBytes * QUEUE_MEMORY_SHARE),
-      heldBytes: 0,
-    }
-    this.#largeMessages = new LargeMessages(this.#queueBudget.bytesMax)
+    this.#messages = new SharedMessages(ports.connections)
     this.handover = new SubscriberHandover({
       ...ports,
       signal: (replica, signal, epoch) => this.#signal(replica, signal, epoch),
@@ -198,9 +191,9 @@ export class MessageHub {
     const subscriptions = this.#table
       .ofPartition(partition, (regionId) => this.#isInRegion(partition, regionId))
       .filter(({ flags }) => flags & Flag.handover)
-    const message = encodeSignal(this.#writer, partition, termEpoch, signal, epoch)
-    for (const subscription of subscriptions)
-      subscription.outbox.add(subscription, message, this.#queueBudget)
+    const message = this.#messages.add(encodeSignal(this.#writer, partition, termEpoch, signal, epoch))
+    for (const subscription of subscriptions) subscription.outbox.add(subscription, message)
+    message.release()
     return subscriptions
   }
 
@@ -306,9 +299,9 @@ export class MessageHub {
         channel,
         Uint8Array.of(large.codec),
       )
-      const message = this.#largeMessages.add(head, large.value)
+      const message = this.#messages.add(head, large.value)
       for (const receiver of receivers)
-        if (receiver.flags & Flag.pieces) receiver.outbox.add(receiver, head, this.#queueBudget, message)
+        if (receiver.flags & Flag.pieces) receiver.outbox.add(receiver, message)
         else receiver.outbox.lose(receiver)
       message.release()
     }
@@ -316,8 +309,11 @@ export class MessageHub {
     for (let i = 0; i < count; i++) {
       const end = endOfMessage(body, start)
       const value = body.subarray(start, end)
-      const message = encodeMessage(this.#writer, replica.partition, replica.termEpoch, channel, value)
-      for (const receiver of receivers) receiver.outbox.add(receiver, message, this.#queueBudget)
+      const message = this.#messages.add(
+        encodeMessage(this.#writer, replica.partition, replica.termEpoch, channel, value),
+      )
+      for (const receiver of receivers) receiver.outbox.add(receiver, message)
+      message.release()
       start = end
     }
     return receivers.reduce((sum, { weight }) => sum + weight, 0)

@@ -8,27 +8,24 @@
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
+import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, sendFrame } from '../../wire/frames.ts'
 import { NO_CHANNEL, Signal, writeMessageStart } from '../../wire/messages.ts'
 import type { FrameStream } from '../../wire/transport.ts'
-import type { LargeMessage } from './large-messages.ts'
+import type { SharedMessage } from './shared-messages.ts'
 
 /** The most bytes of messages that may wait for one client. */
 const OUTBOX_BYTES_MAX = 4 * 1024 * 1024
-/** A client may queue this many bytes even if slow clients have used up the shared budget. */
+/** A client may queue this many bytes even if others have used up the budget, unless it lags while memory is short. */
 const GUARANTEED_BYTES = 128 * 1024
 /** The memory that a waiting message takes besides its own bytes. */
 const ENTRY_OVERHEAD_BYTES = 64
 /** A frame is closed when its body reaches this size, in bytes. */
 const FRAME_BYTES_TARGET = 48 * 1024
 const PIECE_BYTES = 64 * 1024
-
-/** The memory budget for queued messages, shared by all clients of a node. */
-export interface MessageBudget {
-  readonly bytesMax: number
-  heldBytes: number
-}
+/** Replaces both sizes while the budget is congested, so that a frame which has to wait fits into the allowance. */
+const CONGESTED_BYTES = ALLOWANCE_BYTES - 2048
 
 /** One subscription of a client, as its node knows it. */
 export interface StreamSubscription {
@@ -42,40 +39,30 @@ export interface StreamSubscription {
 interface QueueEntry {
   readonly subscription: StreamSubscription
   /** Undefined if this entry only reports the number of `lost` messages. */
-  readonly message: Uint8Array | undefined
+  readonly message: SharedMessage | undefined
   readonly lost: number
-  /** If it is set, `message` is only its start. */
-  readonly large?: LargeMessage | undefined
 }
 
-const copies = new WeakMap<Uint8Array, Uint8Array>()
+/** All outboxes build their frames here. A frame is copied when it is sent. */
+const writer = new ByteWriter(256)
 
-/**
- * Copies a message that shares its buffer with others, so that the buffer can be freed. All subscribers get the same
- * copy, because one for each could take more memory in a burst than a full node has left.
- */
-function forLongWait(message: Uint8Array): Uint8Array {
-  if (message.length === message.buffer.byteLength) return message
-  const copy = copies.get(message) ?? message.slice()
-  copies.set(message, copy)
-  return copy
-}
-
-export class MessageOutbox {
+export class MessageOutbox implements Holder {
+  /** Messages count apart from their connections, because subscribers share them. */
+  readonly heldBytes = 0
   readonly host: string
   readonly #stream: FrameStream
   readonly #scheduler: Pick<Scheduler, 'endOfTurn' | 'nextTurn'>
-  readonly #writer = new ByteWriter(256)
-  #budget: MessageBudget | undefined
+  readonly #share: ConnectionShare
   #queue: QueueEntry[] = []
-  #heldBytes = 0
+  #queuedBytes = 0
   /** How much of the first large message has been sent. */
   #piecesBytes = 0
   /** Subscriptions that lost messages of which the client does not know yet. */
   readonly #subscriptionsWithLoss = new Set<StreamSubscription>()
   #isFlushScheduled = false
-  /** Whether the stream's buffer is full. Nothing is sent until it drains. */
+  /** Whether nothing is sent until the stream's buffer has drained or, with `#awaitsRoom`, the budget has room. */
   #isBlocked = false
+  #awaitsRoom = false
   #isClosed = false
   readonly #runScheduledFlush = (): void => {
     this.#isFlushScheduled = false
@@ -83,39 +70,33 @@ export class MessageOutbox {
   }
 
   /** @param host the client's host, against whose quota the subscriptions count */
-  constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'endOfTurn' | 'nextTurn'>, host = '') {
+  constructor(
+    stream: FrameStream,
+    share: ConnectionShare,
+    scheduler: Pick<Scheduler, 'endOfTurn' | 'nextTurn'>,
+    host = '',
+  ) {
     this.host = host
     this.#stream = stream
+    this.#share = share
     this.#scheduler = scheduler
+    share.add(this)
   }
 
-  /** Queues an encoded message. If there is no room, it is lost for this subscription. */
-  add(
-    subscription: StreamSubscription,
-    message: Uint8Array,
-    budget: MessageBudget,
-    large?: LargeMessage,
-  ): void {
+  /** Queues a message. If there is no room, it is lost for this subscription. */
+  add(subscription: StreamSubscription, message: SharedMessage): void {
     if (this.#isClosed) return
-    this.#budget = budget
-    const bytes = message.length + ENTRY_OVERHEAD_BYTES
-    const heldBytes = this.#heldBytes + bytes
-    if (
-      heldBytes > OUTBOX_BYTES_MAX ||
-      (heldBytes > GUARANTEED_BYTES && budget.heldBytes + bytes > budget.bytesMax)
-    ) {
+    const { budget } = this.#share
+    const queuedBytes = this.#queuedBytes + message.bytes.length + ENTRY_OVERHEAD_BYTES
+    if (queuedBytes > ALLOWANCE_BYTES && queuedBytes > this.#bytesMax()) {
       this.lose(subscription)
       return
     }
     if (subscription.lost > 0) this.#reportLoss(subscription)
-    this.#queue.push({
-      subscription,
-      message: this.#isBlocked ? forLongWait(message) : message,
-      lost: 0,
-      large,
-    })
-    large?.retain()
-    this.#addHeldBytes(bytes)
+    this.#queue.push({ subscription, message, lost: 0 })
+    message.retain(this.#isBlocked)
+    this.#queuedBytes = queuedBytes
+    budget.messageBytes += ENTRY_OVERHEAD_BYTES
     this.#flushSoon()
   }
 
@@ -143,17 +124,28 @@ export class MessageOutbox {
     this.#send()
   }
 
+  proceed(): void {
+    if (this.#awaitsRoom) this.drained()
+  }
+
   close(): void {
     this.#isClosed = true
-    this.#addHeldBytes(-this.#heldBytes)
-    for (const { large } of this.#queue) large?.release()
+    this.#share.remove(this)
+    for (const { message } of this.#queue) if (message !== undefined) this.#release(message)
     this.#queue = []
     this.#subscriptionsWithLoss.clear()
   }
 
-  #addHeldBytes(bytes: number): void {
-    this.#heldBytes += bytes
-    if (this.#budget !== undefined) this.#budget.heldBytes += bytes
+  #bytesMax(): number {
+    const { budget } = this.#share
+    if (budget.messageBytes <= budget.messageBytesMax) return OUTBOX_BYTES_MAX
+    return this.#isBlocked && budget.isOverdrawn ? ALLOWANCE_BYTES : GUARANTEED_BYTES
+  }
+
+  #release(message: SharedMessage): void {
+    this.#queuedBytes -= message.bytes.length + ENTRY_OVERHEAD_BYTES
+    this.#share.budget.messageBytes -= ENTRY_OVERHEAD_BYTES
+    message.release()
   }
 
   /** Queues the number of lost messages, in the place where they are missing. */
@@ -187,42 +179,46 @@ export class MessageOutbox {
 
   /** Sends a frame with the messages from `first` on. @returns the index of the first message that did not fit */
   #sendFrame(first: number): number {
-    const w = this.#writer
-    beginFrame(w, FrameType.message)
+    const { isCongested } = this.#share.budget
+    beginFrame(writer, FrameType.message)
     let next = first
-    while (next < this.#queue.length && w.length < FRAME_BYTES_TARGET) {
-      const { subscription, message, lost, large } = this.#queue[next] as QueueEntry
-      w.varint(subscription.id)
-      if (large === undefined) {
-        w.varint(lost)
-        if (message !== undefined) w.raw(message)
-      } else if (!this.#writePiece(large)) break
+    while (
+      next < this.#queue.length &&
+      writer.length < (isCongested ? CONGESTED_BYTES : FRAME_BYTES_TARGET)
+    ) {
+      const { subscription, message, lost } = this.#queue[next] as QueueEntry
+      this.#awaitsRoom = (message?.bytes.length ?? 0) > ALLOWANCE_BYTES && !this.#share.mayGrow()
+      if (this.#awaitsRoom) break
+      writer.varint(subscription.id)
+      if (message?.isLarge !== true) {
+        writer.varint(lost)
+        if (message !== undefined) writer.raw(message.bytes)
+      } else if (!this.#writePiece(message, isCongested ? CONGESTED_BYTES : PIECE_BYTES)) break
       next++
-      if (message !== undefined) this.#addHeldBytes(-message.length - ENTRY_OVERHEAD_BYTES)
+      if (message !== undefined) this.#release(message)
     }
-    this.#isBlocked = !sendFrame(this.#stream, w)
+    const isEmpty = this.#awaitsRoom && next === first
+    this.#isBlocked = isEmpty || !sendFrame(this.#stream, writer) || this.#awaitsRoom
     return next
   }
 
   /** Writes the next piece of a large message, or reports its loss. @returns whether the message is done */
-  #writePiece({ start, value, release }: LargeMessage): boolean {
-    const w = this.#writer
-    w.varint(value === undefined ? 1 : 0)
+  #writePiece({ bytes: start, value }: SharedMessage, bytesMax: number): boolean {
+    writer.varint(value === undefined ? 1 : 0)
     if (value !== undefined) {
-      const bytes = Math.min(PIECE_BYTES, value.totalBytes - this.#piecesBytes)
+      const bytes = Math.min(bytesMax, value.totalBytes - this.#piecesBytes)
       const isLast = this.#piecesBytes + bytes === value.totalBytes
-      if (isLast) w.raw(start)
+      if (isLast) writer.raw(start)
       else {
-        writeMessageStart(w, 0, 0, NO_CHANNEL)
-        w.uint8(Signal.piece)
+        writeMessageStart(writer, 0, 0, NO_CHANNEL)
+        writer.uint8(Signal.piece)
       }
-      w.varint(bytes)
-      for (const view of value.views(this.#piecesBytes, bytes)) w.raw(view)
+      writer.varint(bytes)
+      for (const view of value.views(this.#piecesBytes, bytes)) writer.raw(view)
       this.#piecesBytes += bytes
       if (!isLast) return false
     }
     this.#piecesBytes = 0
-    release()
     return true
   }
 }

@@ -13,6 +13,7 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob/glob.ts'
+import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from '../../replication/log/effects.ts'
 import type { Replicator } from '../../replication/replicator.ts'
@@ -46,6 +47,7 @@ const RECORDS_MAX = 5000
 
 export interface WatchesPorts {
   readonly unacknowledged: UnacknowledgedChanges
+  readonly connections: Pick<ConnectionBudget, 'portionBytes'>
   readonly engine: Engine
   readonly replicator: Replicator
   readonly clock: Clock
@@ -99,6 +101,8 @@ export class Watches {
   readonly #effect = new Effect()
   readonly #recordBuffer = new ByteWriter(4096)
   readonly #sections = new ByteWriter(4096)
+  readonly #answerBuffer = new ByteWriter(4096)
+  #answerBytesTarget = 0
   #sectionCount = 0
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
@@ -202,11 +206,13 @@ export class Watches {
   #sendAnswer({ cursors, answer }: Request): void {
     for (const cursor of cursors.values())
       if (cursor.isAhead) this.#writeEmptySection(cursor, SectionState.known)
-    const w = new ByteWriter(this.#sections.length + 8)
+    const w = this.#answerBuffer
+    w.clear()
     w.varint(this.#sectionCount)
     w.raw(this.#sections.bytes, 0, this.#sections.length)
     answer.status = Status.ok
-    answer.payload = w.toBytes()
+    // The answer is copied into its frame at once.
+    answer.payload = w.bytes.subarray(0, w.length)
     answer.complete()
   }
 
@@ -220,6 +226,7 @@ export class Watches {
     this.#ports.replicator.log.lending.lastWatchedMs = this.#ports.clock.monotonicMs()
     this.#sections.clear()
     this.#sectionCount = 0
+    this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
       for (const cursor of cursors.values())
         if (changed?.has(cursor.partition) !== false) this.#readPartition(request, cursor)
@@ -247,7 +254,7 @@ export class Watches {
       this.#writeEmptySection(cursor, SectionState.known)
       return
     }
-    if (this.#sections.length > ANSWER_BYTES_TARGET || this.#recordsLeft <= 0) {
+    if (this.#sections.length > this.#answerBytesTarget || this.#recordsLeft <= 0) {
       this.#unfinishedPartitions.add(cursor.partition)
       return
     }
@@ -277,7 +284,7 @@ export class Watches {
       this.#beginSection(cursor, SectionState.known)
     }
     while (record !== NO_RECORD && backlog.sequence(record) <= replica.commitSequence) {
-      if (w.length > ANSWER_BYTES_TARGET || this.#recordsLeft-- <= 0) break
+      if (w.length > this.#answerBytesTarget || this.#recordsLeft-- <= 0) break
       const changes = this.#watchedChangesOf(record, request)
       if (!this.#areAcknowledged(request, cursor.partition, changes)) break
       const previousPosition = { epoch: cursor.epoch, sequence: cursor.sequence }

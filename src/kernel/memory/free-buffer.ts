@@ -1,5 +1,7 @@
 /** Frees the memory of a buffer without waiting for the garbage collector. */
 
+let closedPort: InstanceType<typeof MessageChannel>['port1'] | undefined
+
 /**
  * Detaches the buffer, so that all its views become empty. Node.js has `transfer` from version 21.
  * @returns false if the runtime cannot detach the buffer this way
@@ -12,4 +14,14 @@ export function freeBuffer(
   } catch {
     return false
   }
+}
+
+/** Frees the buffer on any version of Node.js. Without `transfer`, it is sent to a closed port. */
+export function discardBuffer(buffer: ArrayBufferLike): void {
+  if (freeBuffer(buffer) || !(buffer instanceof ArrayBuffer)) return
+  if (closedPort === undefined) {
+    closedPort = new MessageChannel().port1
+    closedPort.close()
+  }
+  closedPort.postMessage(undefined, [buffer])
 }

@@ -217,6 +217,18 @@ export class MemoryAccount {
   }
 
   /**
+   * Returns whether bursts have taken the free room for entries and half of their reserve, so that more would soon evict.
+   * @param unsampledBytes memory that may have been allocated since the last call of `observe`
+   */
+  isReserveLow(unsampledBytes: number): boolean {
+    const { engine, backlog, rest } = this.#held
+    const burstBytes =
+      Math.max(rest, this.expectedRestBytes) + unsampledBytes + this.incomingBytes - this.#usualRestBytes
+    const freeBytes = this.highBytes - (engine - this.incomingBytes + backlog + this.#usualRestBytes)
+    return burstBytes >= Math.max(0, freeBytes) + this.#jobBytes / 2
+  }
+
+  /**
    * Returns the fraction of the memory limit that is in use, or 1 while writes are rejected. Memory alerts are based on
    * this value.
    * @param reusableBytes the size of the engine's garbage. It is subtracted, because even a healthy node may fill its

@@ -3,7 +3,7 @@
  * slice without a break, the rest of its frames becomes a task of the work scheduler.
  */
 
-import { SLICE_MS_MAX, STEP_MS_MIN, type Task, URGENT, type WorkScheduler } from './work-scheduler.ts'
+import { STEP_MS_MIN, type Task, URGENT, type WorkScheduler } from './work-scheduler.ts'
 import type { WorkKind } from './work-times.ts'
 
 /** Frames that follow each other more closely come from one read of the socket, and so share a slice. */
@@ -68,7 +68,6 @@ export class StreamSlice {
     this.#checkedMs = nowMs
     const sliceMs = this.#isPeer ? work.peerSliceMs(nowMs) : work.sliceMs(nowMs)
     if (this.#isScheduled ? !work.isSliceOver() : this.#usedMs < sliceMs) return
-    if (this.#usedMs < SLICE_MS_MAX && work.isMemoryShort(nowMs)) return
     this.isOver = true
     this.#task.wake()
   }

@@ -44,9 +44,7 @@ const QUIET_SLICE_MS = 2
 export const QUIET_MS = 100
 /** For how long one call makes work keep to its share. The times of several calls add up, to at most QUIET_MS. */
 const SHARED_MS_PER_CALL = 4
-export const SLICE_MS_MAX = 50
-/** How long streams keep their longest slices after the memory was last seen full. */
-const MEMORY_SHORTAGE_MS = 1000
+const SLICE_MS_MAX = 50
 export const STEP_MS_MIN = 0.002
 /** All work gets at least this fraction of the time that urgent work gets, or that the calls of a busy node take. */
 const WEIGHT_MIN = 1 / 8
@@ -75,8 +73,6 @@ export class WorkScheduler {
   uncheckedRemovals = 0
   /** Called before each slice. */
   onSlice: ((kind: WorkKind, nowMs: number) => void) | undefined
-  isMemoryFull: () => boolean = () => false
-  #memoryFullMs = Number.NEGATIVE_INFINITY
   readonly #groups: Group[] = []
   #pass = 0
   #lastCallMs = Number.NEGATIVE_INFINITY
@@ -139,12 +135,6 @@ export class WorkScheduler {
   peerSliceMs(nowMs: number): number {
     const callsMs = nowMs - this.#callsMeasuredMs < QUIET_MS ? this.#callsMs : 0
     return Math.max(this.sliceMs(nowMs), Math.min(SLICE_MS_MAX, callsMs))
-  }
-
-  /** Whether streams should not be interrupted. Each interrupted stream keeps its input, which a full node has no room for. */
-  isMemoryShort(nowMs: number): boolean {
-    if (this.isMemoryFull()) this.#memoryFullMs = nowMs
-    return nowMs - this.#memoryFullMs < MEMORY_SHORTAGE_MS
   }
 
   /** Records the work of a peer's stream, which must not count as calls. Otherwise slices would lengthen each other. */

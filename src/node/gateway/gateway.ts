@@ -36,6 +36,8 @@ const OPERATIONS_PER_ROUND = 500
  * value thousands of times.
  */
 const BATCH_READ_BYTES_MAX = 256 * 1024 * 1024
+/** What a key of a scan counts as in the budget for transfers. */
+const SCANNED_KEY_BYTES = 64
 const SCAN_LIMIT_DEFAULT = 1_000
 const SCAN_LIMIT_MAX = 10_000
 
@@ -141,6 +143,7 @@ export class Gateway implements api.CacheService {
     const { pattern, cursor } = request
     const limit = request.limit === 0 ? SCAN_LIMIT_DEFAULT : Math.min(request.limit, SCAN_LIMIT_MAX)
     const client = await this.#clients(request.region)
+    await this.#transfers?.take('reply', call.signal, limit * SCANNED_KEY_BYTES)
     const keys: string[] = []
     const scan = client.scan(pattern === '' ? undefined : pattern, {
       ...callOptions(call),

@@ -10,6 +10,7 @@ import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import { literalStart } from '../../client/searches/literal-start.ts'
 import { abortedError, CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import { everyAligned, type Scheduler } from '../../kernel/scheduler.ts'
 import { type AccessTable, May } from '../../security/access.ts'
 import type { Audit } from '../../security/audit.ts'
@@ -18,7 +19,7 @@ import type { Callers } from '../../security/callers.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { CacheStreams, StreamContext, StreamRequests } from '../../wire/services/cache-streams.ts'
 import type { CallerGateways } from './caller-gateways.ts'
-import { Outbox, type WaitingBytes } from './outbox.ts'
+import { Outbox } from './outbox.ts'
 import { callOptions } from './request-options.ts'
 import { FEEDS } from './stream-feeds.ts'
 
@@ -33,6 +34,7 @@ export interface OpenStreamsPorts {
   readonly callers: Pick<Callers, 'refusal'>
   /** Returns the access rules, or undefined until a topology is committed. */
   table(): AccessTable | undefined
+  readonly connections: ConnectionBudget
   readonly audit: Audit
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
@@ -43,7 +45,6 @@ export class OpenStreams {
   readonly #ports: OpenStreamsPorts
   /** One controller for each open stream. It is aborted with the error that ends the stream. */
   readonly #controllers = new Set<AbortController>()
-  readonly #queuedBytes: WaitingBytes = { bytes: 0 }
   #isStopped = false
 
   constructor(ports: OpenStreamsPorts) {
@@ -62,7 +63,10 @@ export class OpenStreams {
       this.#checkCredentials(caller, controller)
       if (!signal.aborted) call.send(reply, onSent)
     }
-    const outbox = new Outbox(send, this.#queuedBytes)
+    const outbox = new Outbox(send, this.#ports.connections.open(caller.address), (error) => {
+      controller.abort(error)
+      call.reset()
+    })
     signal.addEventListener('abort', () => outbox.close())
     let checkPermission: (() => void) | undefined
     const checkTimer = everyAligned(scheduler, CHECK_INTERVAL_MS, () => {

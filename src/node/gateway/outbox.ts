@@ -3,44 +3,50 @@
  * is sent, because its value may be much larger once it is decompressed.
  */
 
+import type { CacheError } from '../../kernel/errors.ts'
+import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
 import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/services/cache-streams.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
-/**
- * Once all streams of a node together have queued this many bytes, the limit of each stream drops to
- * STREAM_BYTES_GUARANTEED. Slow readers then cannot use up the memory, and the other streams keep going.
- */
-const SHARED_BYTES_MAX = 16 * 1024 * 1024
+/** The limit of a stream while the messages of all clients have used up their budget. */
 const STREAM_BYTES_GUARANTEED = 32 * 1024
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256
 
-/** The bytes that wait in all outboxes of a node. */
-export interface WaitingBytes {
-  bytes: number
-}
-
 type MakeReply = () => SubscribeReply | WatchReply
 
-export class Outbox {
+export class Outbox implements Holder {
+  /** The size of the reply that the connection has not taken yet. */
+  heldBytes = 0
+  readonly awaitsPeer = true
+  readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
-  readonly #nodeTotal: WaitingBytes
+  readonly #share: ConnectionShare
   #queue: { readonly make: MakeReply; readonly bytes: number }[] = []
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
-  #state: 'held' | 'idle' | 'sending' | 'closed' = 'held'
+  #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
   #onEmpty: (() => void) | undefined
 
-  constructor(send: StreamContext['send'], nodeTotal: WaitingBytes) {
+  constructor(send: StreamContext['send'], share: ConnectionShare, cancel: (error: CacheError) => void) {
     this.#send = send
-    this.#nodeTotal = nodeTotal
+    this.cancel = cancel
+    this.#share = share
+    share.add(this)
   }
 
   /** Whether the producer must stop adding replies. `add` does not enforce the limit itself. */
   get isFull(): boolean {
-    return (
-      this.#bytes >= (this.#nodeTotal.bytes >= SHARED_BYTES_MAX ? STREAM_BYTES_GUARANTEED : STREAM_BYTES_MAX)
-    )
+    const { budget } = this.#share
+    if (budget.messageBytes < budget.messageBytesMax) return this.#bytes >= STREAM_BYTES_MAX
+    const isLagging = this.heldBytes > 0 || this.#state === 'awaiting-room'
+    return isLagging && budget.isOverdrawn
+      ? this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
+      : this.#bytes >= STREAM_BYTES_GUARANTEED
+  }
+
+  proceed(): void {
+    if (this.#state === 'awaiting-room') this.#sendNext()
   }
 
   /** @param make must not throw */
@@ -72,17 +78,21 @@ export class Outbox {
     this.#state = 'closed'
     this.#queue = []
     this.#addBytes(-this.#bytes)
+    this.#share.remove(this)
     this.#onEmpty?.()
   }
 
   readonly #sendNext = (): void => {
     if (this.#state === 'closed') return
-    const next = this.#queue.shift()
-    if (next === undefined) {
-      this.#state = 'idle'
+    this.#hold(0)
+    const [next] = this.#queue
+    if (next === undefined || (next.bytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {
+      this.#state = next === undefined ? 'idle' : 'awaiting-room'
       return
     }
     this.#state = 'sending'
+    this.#queue.shift()
+    this.#hold(next.bytes)
     this.#addBytes(-next.bytes)
     if (this.#queue.length === 0) this.#onEmpty?.()
     this.#send(next.make(), this.#sendNext)
@@ -90,6 +100,11 @@ export class Outbox {
 
   #addBytes(bytes: number): void {
     this.#bytes += bytes
-    this.#nodeTotal.bytes += bytes
+    this.#share.budget.messageBytes += bytes
+  }
+
+  #hold(bytes: number): void {
+    this.heldBytes = bytes
+    this.#share.update()
   }
 }

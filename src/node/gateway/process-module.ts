@@ -20,6 +20,7 @@ export function gatewayModule(node: NodeContext, host: ProcessContext): NodeModu
     ...ports,
     callers,
     gateways,
+    connections: node.connections,
     table: () => node.dataPlane?.access,
     valueBytesMax: options.valueBytesMax,
     noteAllocated: host.noteAllocated,

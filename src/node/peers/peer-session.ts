@@ -10,6 +10,7 @@ import { wrongCluster } from '../../control/wrong-cluster.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
+import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { StreamSlice } from '../../kernel/timing/stream-slice.ts'
 import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
@@ -63,6 +64,7 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   /** Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. */
   gossip(stream: FrameStream, hello: PeerHello, prove: Prove | undefined): FrameHandler
   readonly acceptTunnel?: AcceptTunnel
+  readonly connections: ConnectionBudget
   readonly passTunnel: PassTunnel
   readonly peerIps?: PeerIps
 }
@@ -280,7 +282,7 @@ export class PeerSession implements FrameHandler {
     const { acceptTunnel, options } = this.#ports
     if (acceptTunnel === undefined || plane === undefined || this.#peerIndex(plane) < 0)
       throw new CacheError('NOT_READY', `${options.nodeId} accepts tunnels only from members of its cluster`)
-    return incomingTunnel(this.#stream, nodeId, acceptTunnel, this.#ports.passTunnel)
+    return incomingTunnel(this.#stream, nodeId, acceptTunnel, this.#ports.passTunnel, this.#ports.connections)
   }
 
   #sendWelcome(version: number, diskId: string, prove: Prove | undefined): void {

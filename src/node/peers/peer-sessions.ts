@@ -30,6 +30,7 @@ export class PeerSessions {
       incarnation,
       access,
       passTunnel,
+      connections: node.connections,
       dataPlane: () => node.dataPlane,
       diskId: () => (control.diskId === '' ? undefined : control.diskId),
       epoch: () => control.epoch,

@@ -5,6 +5,7 @@
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
+import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import type { RelayedCaller, Tunnel } from '../../server/relay-port.ts'
 import { FrameType, unexpectedFrame } from '../../wire/frames.ts'
 import type { AcceptTunnel, FrameHandler, FrameStream } from '../../wire/transport.ts'
@@ -19,6 +20,7 @@ export function incomingTunnel(
   relay: string,
   accept: AcceptTunnel,
   pass: PassTunnel,
+  connections: ConnectionBudget,
 ): FrameHandler {
   let connection: FrameHandler | undefined
   return {
@@ -29,16 +31,18 @@ export function incomingTunnel(
       }
       if (body[0] !== FrameType.tunnelCaller) throw unexpectedFrame(body[0], 'before TUNNEL_CALLER')
       const { address, nextNodeId } = decodeTunnelCaller(new ByteReader(body, 1))
+      const share = connections.open(address)
+      stream.limitBy?.(share)
       if (nextNodeId === undefined) {
         stream.countAs?.(0)
-        connection = accept(stream, { address, relay })
+        connection = accept(stream, { address, relay, share })
         return
       }
       const end = (): void => {
         stream.close()
         tunnel.close()
       }
-      const tunnel = pass(nextNodeId, { stream, address, opened: () => {}, end })
+      const tunnel = pass(nextNodeId, { stream, share, address, opened: () => {}, end })
       connection = {
         frame: (data) => tunnel.frame(data),
         drained: () => tunnel.drained(),

@@ -12,7 +12,6 @@
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
 import type { PeerStreamPorts } from '../../membership/peer-stream.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { RelayedCaller, RelayPort, Tunnel } from '../../server/relay-port.ts'
@@ -36,12 +35,6 @@ export interface RelayPorts extends PeerStreamPorts {
  * streams that the target reserves for other nodes.
  */
 const DIALLING_MAX = 4
-/** The memory that a stalled tunnel is assumed to hold: a flow-control window, a queue and a frame. */
-const STALLED_TUNNEL_BYTES = 192 * 1024
-/** Once stalled tunnels hold this share of the memory limit, those that have been stalled for longest are ended. */
-const STALLED_SHARE = 1 / 64
-/** A tunnel counts as stalled if one of its ends has not taken the waiting data for this long. */
-const STALLED_MS = 1000
 
 export class Relay implements RelayPort, NodeModule {
   readonly #node: NodeContext
@@ -51,7 +44,6 @@ export class Relay implements RelayPort, NodeModule {
   readonly #tunnels = new Set<RelayedTunnel>()
   /** The tunnels whose target has answered, but which are not open yet, in the order of their arrival. */
   readonly #opening = new Set<RelayedTunnel>()
-  readonly #stallCheck: SleepingTimer
 
   constructor(node: NodeContext, ports: RelayPorts) {
     this.#node = node
@@ -64,7 +56,6 @@ export class Relay implements RelayPort, NodeModule {
       passedOnTimeouts: new Map(),
       changed: (tunnel) => this.#onChange(tunnel),
     }
-    this.#stallCheck = onDemand(ports.scheduler, STALLED_MS / 2, () => this.#endStalled())
   }
 
   isSelf({ clusterId, nodeId }: Target): boolean {
@@ -102,10 +93,6 @@ export class Relay implements RelayPort, NodeModule {
     families.set('ringcache_relay_tunnels', this.#tunnels.size)
   }
 
-  close(): void {
-    this.#stallCheck.cancel()
-  }
-
   #requireMember(target: Target): NodeRecord {
     const member = this.#checks.memberOf(target)
     if (member !== undefined) return member
@@ -120,7 +107,6 @@ export class Relay implements RelayPort, NodeModule {
     caller.stream.countAs?.(2)
     const tunnel = new RelayedTunnel(caller, member, this.#tunnelPorts)
     this.#tunnels.add(tunnel)
-    this.#stallCheck.wake()
     void way.then(({ reach, secondRelay }) => {
       tunnel.secondRelay = secondRelay
       if (reach === 'reached') this.#opening.add(tunnel)
@@ -140,27 +126,14 @@ export class Relay implements RelayPort, NodeModule {
     const next = [...this.#opening].filter(({ target }) => target.nodeId === changed.target.nodeId)
     for (const tunnel of next.slice(0, DIALLING_MAX)) if (tunnel.state === 'waiting') tunnel.dial()
   }
-
-  /** @returns whether any tunnels are left to check */
-  #endStalled(): boolean {
-    const beforeMs = this.#node.ports.clock.monotonicMs() - STALLED_MS
-    const stalledMax = Math.floor((this.#node.memory.limitBytes * STALLED_SHARE) / STALLED_TUNNEL_BYTES)
-    const stalled = [...this.#tunnels].filter(({ stalledSinceMs }) => stalledSinceMs <= beforeMs)
-    stalled.sort((a, b) => b.stalledSinceMs - a.stalledSinceMs)
-    for (const tunnel of stalled.slice(stalledMax))
-      tunnel.fail(
-        new CacheError('OVERLOADED', `more than ${stalledMax} tunnels are stalled: read the replies sooner`),
-      )
-    return this.#tunnels.size > 0
-  }
 }
 
 function openToSelf(acceptTunnel: AcceptTunnel, nodeId: string, caller: RelayedCaller): Tunnel {
-  const { stream, address } = caller
+  const { stream, share, address } = caller
   stream.countAs?.(0)
   stream.send(encodeTunnelOpen())
   caller.opened()
-  const handler = acceptTunnel(stream, { address, relay: nodeId })
+  const handler = acceptTunnel(stream, { address, relay: nodeId, share })
   return {
     frame: (body) => handler.frame(body),
     drained: () => handler.drained(),

@@ -3,7 +3,7 @@
  * TUNNEL_DATA between the two (wire/tunnel.ts).
  *
  * While one stream has a full queue, the other is paused. A tunnel therefore holds at most one flow-control window and
- * one queue for each direction, and a stalled tunnel delays no other. When one stream ends, so does the other.
+ * one queue for each direction, which count towards the caller's share of the budget for connections. When one stream ends, so does the other.
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
@@ -32,8 +32,6 @@ export class RelayedTunnel implements Tunnel {
   readonly #caller: RelayedCaller
   readonly #ports: TunnelPorts
   readonly #peer: PeerStream
-  /** Since when the queue towards each end has been full, or `Infinity`. */
-  readonly #fullSinceMs = { caller: Number.POSITIVE_INFINITY, target: Number.POSITIVE_INFINITY }
 
   constructor(caller: RelayedCaller, target: NodeRecord, ports: TunnelPorts) {
     this.target = target
@@ -41,24 +39,20 @@ export class RelayedTunnel implements Tunnel {
     this.#ports = ports
     this.#peer = new PeerStream(target, ports.identity, { lane: 'relay' }, ports, {
       opened: (_peer, stream) => {
+        stream.limitBy?.(caller.share)
         stream.send(encodeTunnelCaller(caller.address, this.secondRelay && target.nodeId))
         if (this.secondRelay === undefined) this.#onOpened()
       },
       received: (body, stream) => {
         if (this.state === 'dialling' && body[0] === FrameType.tunnelOpen) this.#onOpened()
-        else this.#copy(body, stream, 'caller', caller.stream)
+        else this.#copy(body, stream, caller.stream)
       },
-      drained: () => this.#resume('target', caller.stream),
+      drained: () => caller.stream.resume(),
       lost: (error) =>
         this.fail(
           error && new CacheError('UNAVAILABLE', `the stream to ${target.nodeId} ended: ${error.message}`),
         ),
     })
-  }
-
-  /** Since when one of the two ends has not taken the data that waits for it, or `Infinity`. */
-  get stalledSinceMs(): number {
-    return Math.min(this.#fullSinceMs.caller, this.#fullSinceMs.target)
   }
 
   dial(): void {
@@ -71,11 +65,11 @@ export class RelayedTunnel implements Tunnel {
     const { stream } = this.#peer
     if (stream === undefined || this.state !== 'open')
       throw new CacheError('PROTOCOL_ERROR', 'a frame arrived before TUNNEL_OPEN')
-    this.#copy(body, this.#caller.stream, 'target', stream)
+    this.#copy(body, this.#caller.stream, stream)
   }
 
   drained(): void {
-    this.#resume('caller', this.#peer.stream)
+    this.#peer.stream?.resume()
   }
 
   /** Ends the caller's stream, with the reason if there is one. */
@@ -96,14 +90,7 @@ export class RelayedTunnel implements Tunnel {
     this.#ports.changed(this)
   }
 
-  #copy(body: Uint8Array, from: FrameStream, end: 'caller' | 'target', to: FrameStream): void {
-    if (sendTunnelData(to, this.#ports.writer, tunnelDataOf(body))) return
-    from.pause()
-    this.#fullSinceMs[end] = Math.min(this.#fullSinceMs[end], this.#ports.clock.monotonicMs())
-  }
-
-  #resume(end: 'caller' | 'target', from: FrameStream | undefined): void {
-    this.#fullSinceMs[end] = Number.POSITIVE_INFINITY
-    from?.resume()
+  #copy(body: Uint8Array, from: FrameStream, to: FrameStream): void {
+    if (!sendTunnelData(to, this.#ports.writer, tunnelDataOf(body))) from.pause()
   }
 }

@@ -7,11 +7,12 @@
  * - Each partition comes from the newest intact snapshot that has it. After damage, the partition is therefore older or
  *   missing. A saved state is skipped as *abandoned* if the stored topology shows that the partition has since started
  *   over without it (R165).
- * - Loading ends with the signal, even if the disk hangs, and when memory runs short. What is loaded by then is used.
+ * - Loading ends with the signal, even if the disk hangs. What is loaded by then is used.
  * - Partitions that no other node has come first.
  * - Loading may use half of the reserve above the watermark, the memory level at which eviction begins. A full node was
- *   at its watermark when it stopped, or above it if its limit is small. If all nodes restart, a partition that each of
- *   them leaves out is lost.
+ *   at its watermark when it stopped, or above it if its limit is small.
+ * - Beyond that, as after a change to a lower limit, it evicts from what it has loaded. It leaves partitions out only if
+ *   that does not help, because if all nodes restart, a partition that each of them leaves out is lost.
  */
 
 import type { Engine } from '../../engine/engine.ts'
@@ -19,8 +20,9 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
-import { URGENT } from '../../kernel/timing/work-scheduler.ts'
+import { STEP_BYTES, URGENT, type WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
+import { ROOM_SHARE_MIN } from '../../replication/memory/entry-room.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
 import type { SnapshotManifest, SnapshotPosition } from '../../snapshot/manifest.ts'
 import type { RecordSource } from '../../snapshot/read-ahead.ts'
@@ -41,6 +43,7 @@ export interface WarmStartPorts {
   readonly spares: Pick<SpareCopies, 'beginLoading' | 'endLoading'>
   readonly memory: MemoryAccount
   readonly clock: Clock
+  readonly work: WorkScheduler
   readonly log: Log
   readonly observer: Observer
 }
@@ -79,14 +82,17 @@ export async function warmStart(
   }
   ports.memory.isLoading = true
   await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadRemaining))
+  // The partitions that were loaded last have not given up their share yet.
+  if (loader.evicted > 0) await loader.evictToWatermark()
   ports.memory.isLoading = false
   loader.reportDamage()
-  const { partitions, entries, expired, ofUnknownRegions, failed } = loader
+  const { partitions, entries, expired, evicted, ofUnknownRegions, failed } = loader
   log.info('loaded from snapshots', {
     newest: snapshots.at(-1)?.id,
-    partitions,
+    partitions: partitions.length,
     entries,
     expired,
+    evicted,
     ofUnknownRegions,
     failed,
     ms: Math.round(clock.monotonicMs() - begunMs),
@@ -103,9 +109,12 @@ class Loader {
   readonly #records: RecordSource
   /** Ends each read that is under way. They share one abort listener, because a listener for each would be costly. */
   readonly #abortReads = new Set<() => void>()
-  partitions = 0
+  /** The eviction that is under way, for which all loads wait. */
+  #evicting: Promise<void> | undefined
+  readonly partitions: number[] = []
   entries = 0
   expired = 0
+  evicted = 0
   ofUnknownRegions = 0
   /** For each damaged snapshot, the first partition that could not be read, and how many could not. */
   readonly #damage = new Map<
@@ -157,6 +166,11 @@ class Loader {
     const candidates = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
     let abandonedCount = 0
     for (const { id } of candidates) {
+      // The loads that were under way may have filled the room again.
+      for (let evicted = -1; memory.busyBytes >= bytesMax && evicted < this.evicted; ) {
+        evicted = this.evicted
+        await this.evictToWatermark()
+      }
       if (this.#signal.aborted || memory.busyBytes >= bytesMax) {
         const why = this.#signal.aborted ? 'loading timed out' : 'the memory is full'
         log.warn('loading from snapshots ended early', { partition, why })
@@ -181,6 +195,35 @@ class Loader {
     }
     if (candidates.length > abandonedCount) this.failed++
     return true
+  }
+
+  evictToWatermark(): Promise<void> {
+    this.#evicting ??= this.#evict().finally(() => {
+      this.#evicting = undefined
+    })
+    return this.#evicting
+  }
+
+  async #evict(): Promise<void> {
+    const { engine, memory, clock, work } = this.#ports
+    const excessBytes = Math.min(
+      memory.busyBytes - engine.reusableBytes - memory.highBytes,
+      engine.entriesBytes - memory.limitBytes * ROOM_SHARE_MIN,
+    )
+    const steps = engine.evictUnled(
+      [...this.partitions],
+      excessBytes,
+      clock.monotonicMs(),
+      () => this.evicted++,
+    )
+    const compact = (): boolean => {
+      engine.releaseIdle()
+      return (
+        memory.busyBytes > memory.highBytes && (engine.compact(STEP_BYTES) > 0 || engine.maintain(STEP_BYTES))
+      )
+    }
+    while (!this.#signal.aborted && (steps.next().done !== true || compact()))
+      if (work.isSliceOver()) await work.turn('snapshot', URGENT)
   }
 
   /** `Promise.race` with one promise for the abort would keep all results in memory, with their saved logs. */
@@ -238,7 +281,7 @@ class Loader {
       const clockMs = Math.max(savedClockMs, clock.wallMs() + result.aheadMs)
       const stop = savedStop && { ...savedStop, log: Buffer.from(savedStop.log, 'base64') }
       spares.endLoading(partition, { epoch: lastEpoch, sequence: lastSequence, clockMs, stop })
-      this.partitions++
+      this.partitions.push(partition)
       this.entries += result.loaded
       this.expired += result.expired
       this.ofUnknownRegions += result.ofUnknownRegions

@@ -39,14 +39,17 @@ export class BacklogLending {
     this.#keptBytes = Math.min(KEPT_BYTES_MAX, backlog.bytesMax * KEPT_SHARE)
   }
 
-  /** Whether a follower of this primary may lack records that a lending node would drop. */
+  /**
+   * Whether a follower of this primary may lack records that a lending node would drop. Records that are not committed
+   * do not count, because no other follower is further ahead for them.
+   */
   hasLaggingFollower(): boolean {
     const { first, end, ringBytes } = this.#backlog
     const keptRecords = ((end - first) * this.#keptBytes) / Math.max(1, ringBytes)
     let lackedRecords = 0
-    for (const { lastSequence, members } of this.#node.replicas.primaries) {
+    for (const { commitSequence, members } of this.#node.replicas.primaries) {
       const followers = members.filter(({ state }) => state !== 'probing' && state !== 'needs-sync')
-      lackedRecords += Math.max(0, ...followers.map(({ acked }) => lastSequence - acked))
+      lackedRecords += Math.max(0, ...followers.map(({ acked }) => commitSequence - acked))
     }
     // The records of other primaries take the remaining space.
     return lackedRecords > keptRecords / 3

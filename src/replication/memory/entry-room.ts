@@ -47,7 +47,7 @@ const STEP_SHARE = 1 / 256
 /** A quota is sent again when it has changed by this fraction. */
 const RESEND_SHARE = 1 / 512
 /** The smallest room, as a share of the limit. Without it, a memory leak in one node could empty the whole cluster. */
-const ROOM_SHARE_MIN = 1 / 8
+export const ROOM_SHARE_MIN: number = 1 / 8
 /** If that room does not fit and a write is refused, the room shrinks, down to this share. */
 const WRITABLE_ROOM_SHARE_MIN = 1 / 32
 /** The room can shrink without a further refusal until ROOM_SHARE_MIN has fitted for this long. */

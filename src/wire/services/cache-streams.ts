@@ -47,6 +47,8 @@ export interface StreamContext extends CallContext {
    * called.
    */
   send(reply: SubscribeReply | WatchReply, sent: () => void): void
+  /** Ends the call at once, and drops the reply that waits for the client. */
+  reset(): void
 }
 
 /** Serves a streaming call on behalf of `caller`. Rejects with the CacheError that ends the stream. */

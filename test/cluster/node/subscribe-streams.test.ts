@@ -7,6 +7,7 @@ import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { Codec } from '../../../src/wire/operations.ts'
+import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
 /** An ordinary client decodes this message to the fields of a `RawValue`, which the internal client would deliver. */
 const MESSAGE = { codec: Codec.bytes, bytes: Buffer.alloc(60_000) }
@@ -25,7 +26,8 @@ async function start() {
         replies.push(Object.keys(reply).join())
         sent()
       },
-      { bytes: 0 },
+      budgetOf().open('client'),
+      () => {},
     )
     const result = FEEDS.subscribe(
       { region: '', acceptLz4: false, ...name },

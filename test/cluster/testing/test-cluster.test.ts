@@ -170,6 +170,24 @@ describe('a real HTTP request to an application on a test cluster', () => {
     expect(await cluster.run(new Promise((resolve) => setTimeout(resolve, 200)).then(visit))).toBe('1')
   })
 
+  it('waits for its timer although an older timer of the process fires first', async () => {
+    const { cluster } = await serving()
+    const { realIo } = cluster.time
+    let timers = 1
+    const resources = vi
+      .spyOn(process, 'getActiveResourcesInfo')
+      .mockImplementation(() => ['TCPServerWrap', ...Array(timers).fill('Timeout')])
+    onTestFinished(() => resources.mockRestore())
+    const earlier = Promise.resolve()
+    realIo.watchRequest(earlier)
+    await earlier
+    timers++
+    realIo.watchRequest(new Promise(() => {}))
+    await realIo.wait(30)
+    timers--
+    expect(realIo.isAwaited()).toBe(true)
+  })
+
   it('settles in run, also on a reused connection and across a failover', async () => {
     const { cluster, visit } = await serving()
     expect(await cluster.run(visit())).toBe('1')

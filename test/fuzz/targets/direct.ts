@@ -50,6 +50,7 @@ function outcomeOf(end: End, input: Uint8Array, pieceBytes: number): { effects: 
   const carrier = end === 'node' ? new AcceptedDirect(socket) : new DialledDirect(socket, 'node:1', 'cache')
   let delivered = ''
   carrier.start({
+    missingBytes: 0,
     data: (bytes, start, stop) => {
       delivered += String.fromCharCode(...bytes.subarray(start, stop))
       return stop

@@ -5,20 +5,18 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { credentials, loadPackageDefinition, type ServiceError } from '@grpc/grpc-js'
-import { loadSync } from '@grpc/proto-loader'
+import type { ServiceError } from '@grpc/grpc-js'
 import type { Reply } from '../../support/protocol/grpc-stub.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
+import { openStub } from '../plain-stub.ts'
 import { MB } from '../values.ts'
 import { atOnce, type OperationContext, type Operations } from './operation.ts'
 
 export const GATEWAY: Operations = {
   async unary(scene) {
     const { pages, plan, values, refusals, phase } = scene
-    using stub = openStub(scene)
+    using stub = stubOf(scene)
     const call = (method: string, request: object): Promise<Reply> =>
       promisify(stub[method])
         .call(stub, request, { deadline: Date.now() + 2 * PATIENT.timeout })
@@ -48,7 +46,7 @@ export const GATEWAY: Operations = {
 
   async 'unread-streams'(scene) {
     const { cache, pages, values, refusals } = scene
-    using stub = openStub(scene)
+    using stub = stubOf(scene)
     const streams = await atOnce(32, async (at) => {
       const stream = at % 4 === 0 ? stub.Watch({ pattern: 'page:*' }) : stub.Subscribe({ channel: 'news' })
       // Ignore errors, because cancelling a stream ends it with an error.
@@ -63,16 +61,6 @@ export const GATEWAY: Operations = {
   },
 }
 
-function openStub({ cluster, target }: OperationContext): Reply {
-  const protos: Reply = loadPackageDefinition(loadSync(join(cluster.build, 'proto', 'cache.proto')))
-  const stub = new protos.ringcache.v1.Cache(
-    cluster.addressOf(target.id),
-    cluster.ca === undefined ? credentials.createInsecure() : credentials.createSsl(readFileSync(cluster.ca)),
-    {
-      'grpc.max_receive_message_length': -1,
-      'grpc.ssl_target_name_override': 'localhost',
-      'grpc.enable_http_proxy': 0,
-    },
-  )
-  return Object.assign(stub, { [Symbol.dispose]: () => stub.close() })
+function stubOf({ cluster, target }: OperationContext): Reply {
+  return openStub(cluster.build, cluster.addressOf(target.id), cluster.ca)
 }

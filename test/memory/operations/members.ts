@@ -27,6 +27,16 @@ export const MEMBERS: Operations = {
     assert(lost <= Math.ceil(before * EVICTED_SHARE_MAX), `the warm start lost ${lost} of ${before} entries`)
   },
 
+  /** The checks of the background load fail if a region with a budget loses an entry. */
+  async 'restart-smaller'(scene) {
+    const { cluster, plan, pages, phase } = scene
+    await restart(scene, cluster.members, plan.limitBytes * 1.5)
+    await pages.fill()
+    phase('lower limit')
+    await restart(scene, cluster.members, plan.limitBytes)
+    assert((await scene.cache.keys('page:*')).length > 0, 'the warm start lost all pages')
+  },
+
   async kill({ cluster, target, pages, refusals, phase }) {
     refusals.allowOutage()
     await target.kill()
@@ -70,11 +80,13 @@ export const MEMBERS: Operations = {
 async function restart(
   { cluster, refusals, phase }: OperationContext,
   nodes: readonly ClusterNode[],
+  limitBytes?: number,
 ): Promise<void> {
   refusals.allowOutage()
   await Promise.all(nodes.map((node) => node.stop(STOP_TIMEOUT_MS)))
   for (const { id, exitCode } of nodes)
     assert(exitCode === 0, `the orderly stop of ${id} ended with ${exitCode ?? 'a signal'}`)
+  if (limitBytes !== undefined) cluster.setLimit(limitBytes)
   phase('warm start')
   await Promise.all(nodes.map((node) => node.start()))
   await cluster.untilSafe()

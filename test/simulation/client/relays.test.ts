@@ -502,12 +502,8 @@ describe('a relay', () => {
     ])
   })
 
-  it('serves other clients while some do not read, and ends the stalled tunnels beyond its share of memory', async () => {
-    const { cluster, cache, first, third, key, cut, count } = await start({
-      node: { memoryLimitBytes: 32 * 1024 * 1024 },
-    })
-    const tunnels = () =>
-      first.core?.metrics().find(({ name }) => name === 'ringcache_relay_tunnels')?.samples[0]?.value
+  it('serves other clients while some do not read', async () => {
+    const { cluster, cache, first, third, key, cut, count } = await start()
     await cluster.run(cache.set(key, LARGE.subarray(0, 900_000)))
     for (const host of ['app', 'frozen']) for (const node of [undefined, third]) cut(node, host)
     await count(2000)
@@ -515,13 +511,10 @@ describe('a relay', () => {
     for (let i = 0; i < 5; i++)
       frozen.push(await cluster.connect({ nodes: [first.address], timeout: '30s' }, 'frozen'))
     await cluster.time.advance(2000)
-    const before = tunnels() ?? 0
     for (const one of frozen) void one.get(key).catch(() => {})
     await cluster.time.advance(0)
     cluster.clientHost('frozen').pause()
     await count(3000)
-    // A node of this size keeps two stalled tunnels.
-    expect(tunnels()).toBe(before - 3)
   })
 })
 

@@ -7,6 +7,7 @@
  * notified that it has missed messages.
  */
 
+import { createHash } from 'node:crypto'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Subscription } from '../../../src/client/messages/subscription.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -17,6 +18,10 @@ import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 const CHANNELS = ['news-0', 'news-1', 'news-2', 'talk']
 const PATTERN = 'news-*'
 const SUBSCRIPTIONS_MAX = 6
+/** Some messages are uploaded, on either stream. Their padding cannot be compressed. */
+const LARGE_EVERY = 13
+const LARGE_BYTES = [70_000, 120_000, 70_000, 120_000, 1_100_000]
+const NOISE = createHash('shake128', { outputLength: Math.max(...LARGE_BYTES) }).digest()
 /** The longest that a client takes to notice that it is cut off from a node. */
 const NOTIFICATION_MS_MAX = 10_000
 /** The maximum time by which a call may overrun its timeout. */
@@ -276,8 +281,9 @@ export class MessagingApplication {
     return one
   }
 
-  #body({ publisher, channel, n }: Published): [string, string, number] {
-    return [publisher, channel, n]
+  #body({ publisher, channel, n }: Published): [string, string, number, Uint8Array?] {
+    if (n % LARGE_EVERY !== 0) return [publisher, channel, n]
+    return [publisher, channel, n, NOISE.subarray(0, LARGE_BYTES[(n / LARGE_EVERY) % LARGE_BYTES.length])]
   }
 
   async #attempt(

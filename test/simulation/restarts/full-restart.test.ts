@@ -20,3 +20,37 @@ it("partitions are restored from snapshots even if each node's heap alone reache
   }
   expect(await cluster.run(cache.mget(keys))).toEqual(keys)
 })
+
+it.each([1, 2, 3])(
+  'a start with less memory evicts old entries, and keeps a region with a budget (seed %i)',
+  async (seed) => {
+    const MIB = 1024 * 1024
+    const snapshots = { intervalMs: 60_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
+    let memoryLimitBytes = 48 * MIB
+    const cluster = await createTestCluster({
+      seed,
+      node: { snapshots, partitionCount: 16, backlogBytes: MIB },
+      eachNode: () => ({ memoryLimitBytes }),
+      regions: [{ name: 'sessions', sizeBytes: 2 * MIB }],
+    })
+    onTestFinished(() => cluster.close())
+    const pages = await cluster.connect({ timeout: 30_000, durability: 'all', compression: false })
+    const sessions = pages.region('sessions')
+    const keys = Array.from({ length: 1500 }, (_, at) => `key-${at}`)
+    await cluster.run(sessions.mset(keys.map((key) => [key, key] as const)))
+    for (let at = 0; at < keys.length; at += 100) {
+      await cluster.run(
+        pages.mset(keys.slice(at, at + 100).map((key) => [key, new Uint8Array(20_000)] as const)),
+      )
+      await cluster.time.advance(2000)
+    }
+    await cluster.run(Promise.all(cluster.nodes.map((one) => cluster.stopNode(one))))
+
+    memoryLimitBytes = 24 * MIB
+    for (const one of cluster.nodes) cluster.startNode(one)
+    expect(await cluster.run(sessions.mget(keys))).toEqual(keys)
+    const present = await cluster.run(Promise.all(keys.map((key) => pages.has(key))))
+    expect(present.slice(0, 200)).not.toContain(true)
+    expect(present.slice(-200)).not.toContain(false)
+  },
+)

@@ -1,10 +1,11 @@
 /**
  * Publishes steadily during planned operations, to native subscribers and to those of a proxy. All reach their nodes
- * directly. No `publish` may fail or count too few subscribers, and each message must arrive once and in order.
+ * directly, but the native clients may be given only the address of a load balancer. No `publish` may fail or count too few subscribers, and each message must arrive once and in order.
  */
 
 import { every } from '../../../src/kernel/scheduler.ts'
 import { simulatedProxy } from '../../support/redis/simulated-proxy.ts'
+import { LoadBalancer } from '../harness/load-balancer.ts'
 import { addClientLatency, type CallerParts } from './deployment.ts'
 
 export const MESSAGE_HOSTS = ['publisher', 'subscriber', 'message-proxy'] as const
@@ -12,16 +13,24 @@ const CHANNELS = Array.from({ length: 8 }, (_, i) => `news:${i}`)
 const SUBSCRIBERS = 4
 const INTERVAL_MS = 20
 const LARGE_EVERY = 199
-const PADDING = ' '.repeat(150_000)
+/** The second size travels on the stream for large values. */
+const PADDINGS = [' '.repeat(150_000), ' '.repeat(150_000), ' '.repeat(1_100_000)]
+const ENTRANCE = 'entrance:7401'
 
 /** Resolves with a function that ends the traffic, and returns what went wrong. */
 export async function startMessageTraffic(
   parts: Pick<CallerParts, 'cluster' | 'workload'>,
+  hasOneAddress: boolean,
 ): Promise<() => Promise<string[]>> {
   const { cluster } = parts
   for (const host of MESSAGE_HOSTS) addClientLatency(parts, host)
-  const publisher = await cluster.connect({ timeout: '5s', compression: false }, 'publisher')
-  const subscriber = await cluster.connect({ timeout: '5s' }, 'subscriber')
+  if (hasOneAddress) {
+    const balancer = new LoadBalancer(cluster, { chooses: 'in turn', noticeMs: 1000, redispatches: true })
+    cluster.network.resolve = (host, address) => (address === ENTRANCE ? balancer.choose(host) : address)
+  }
+  const settings = { timeout: '5s', compression: false, ...(hasOneAddress && { nodes: [ENTRANCE] }) }
+  const publisher = await cluster.connect(settings, 'publisher')
+  const subscriber = await cluster.connect(settings, 'subscriber')
   const proxy = await simulatedProxy(cluster, 'message-proxy')
   const problems: string[] = []
   const report = (what: string): void =>
@@ -43,10 +52,12 @@ export async function startMessageTraffic(
   const timer = every(cluster.time, INTERVAL_MS, () => {
     const number = calls.length
     const channel = CHANNELS[number % CHANNELS.length] as string
-    const text = `m${number}${number % LARGE_EVERY === 0 ? PADDING : ''}`
+    const text = `m${number}${number % LARGE_EVERY === 0 ? PADDINGS[number % PADDINGS.length] : ''}`
     const reply =
       number % 2 === 0
-        ? publisher.publish(channel, text).then((count) => `:${count}`, String)
+        ? (number % 4 === 0 ? publisher : subscriber)
+            .publish(channel, text)
+            .then((count) => `:${count}`, String)
         : redisPublisher.send('PUBLISH', channel, text)
     calls.push(
       reply.then((result) =>

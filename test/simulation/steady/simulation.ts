@@ -132,7 +132,9 @@ class SteadyRun {
       await this.#start()
       const workload = this.#workload
       const endMessages =
-        workload.plan && !this.#obstacles && (await startMessageTraffic({ cluster, workload }))
+        workload.plan &&
+        !this.#obstacles &&
+        (await startMessageTraffic({ cluster, workload }, this.#seed % 2 === 0))
       await this.#sendCalls()
       if (endMessages) for (const problem of await endMessages()) this.#log.violation(problem)
       await this.#drain()

@@ -13,6 +13,10 @@ export class MessageCollector extends MessageReader {
     return this.readMessages(chunk, start, end)
   }
 
+  protected mayAssemble(): boolean {
+    return true
+  }
+
   protected isReading(): boolean {
     return this.messages.length < this.countMax
   }

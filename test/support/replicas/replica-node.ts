@@ -10,6 +10,7 @@ import { StreamFeatures } from '../../../src/features/stream-features.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
+import type { ConnectionBudget } from '../../../src/kernel/memory/connection-budget.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
 import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
@@ -32,6 +33,7 @@ import {
   encodeStageState,
 } from '../../../src/wire/peers/peer-frames.ts'
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
+import { budgetOf } from './connection-budget.ts'
 
 export interface ReplicaNodePorts {
   readonly network: SimulatedNetwork
@@ -60,6 +62,7 @@ export class ReplicaNode {
   readonly options: NodeOptions
   readonly memory: MemoryAccount
   readonly #work: WorkScheduler
+  readonly #connections: ConnectionBudget
   readonly #ports: ReplicaNodePorts
   readonly #dialed = new Map<string, FrameStream>()
   readonly #accepted = new Set<IncomingPeerStream>()
@@ -82,6 +85,7 @@ export class ReplicaNode {
     this.options = { ...SINGLE_NODE, ...options, nodeId: host.name }
     this.memory = new MemoryAccount(this.options.memoryLimitBytes)
     this.#ports = ports
+    this.#connections = budgetOf(host, this.memory)
     this.#work = new WorkScheduler(host, host)
     ports.network.listen(address, host, (service, stream) => {
       if (service === 'cluster') return this.#accept(stream)
@@ -98,6 +102,7 @@ export class ReplicaNode {
           callers: new Callers({ clock: host, scheduler: host }),
           options: this.options,
           incarnation,
+          connections: this.#connections,
           ...streamPorts,
           isStopping: () => false,
           hasMajority: () => true,
@@ -137,6 +142,7 @@ export class ReplicaNode {
         scheduler: this.host,
         log: this.#ports.log ?? silentLog,
         memory: this.memory,
+        connections: this.#connections,
         work: this.#work,
         uncompress: (stored) => stored,
         options: this.options,

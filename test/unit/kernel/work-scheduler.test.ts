@@ -1,6 +1,5 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
 import { StreamSlice } from '../../../src/kernel/timing/stream-slice.ts'
 import {
@@ -11,7 +10,6 @@ import {
   WorkScheduler,
 } from '../../../src/kernel/timing/work-scheduler.ts'
 import { WORK_KINDS } from '../../../src/kernel/timing/work-times.ts'
-import { Maintenance, type MaintenanceParts } from '../../../src/server/maintenance.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
@@ -150,18 +148,4 @@ it("does not lengthen the slices of a peer's stream for the time that other peer
   every(time, 1, () => work.recordCall(host.monotonicMs(), true))
   await time.advance(RUN_MS)
   expect(applied.longestMs).toBeLessThanOrEqual(SLICE_MS + STEP_MS)
-})
-
-it('gives streams long slices while the memory is full, and short ones again afterwards', async () => {
-  const { time, work, applied } = startFollower(2, STEP_MS)
-  const memory = new MemoryAccount(2 ** 28)
-  new Maintenance({ work, memory } as MaintenanceParts).close()
-  memory.add('engine', memory.fullBytes)
-  await time.advance(100)
-  memory.add('engine', -memory.fullBytes)
-  await time.advance(1200)
-  expect(applied.longestMs).toBeCloseTo(50, 0)
-  applied.longestMs = 0
-  await time.advance(100)
-  expect(applied.longestMs).toBeLessThan(10)
 })

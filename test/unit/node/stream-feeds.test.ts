@@ -3,12 +3,17 @@ import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
+import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
 /** @param client needs only the one method that its feed calls */
 function portsWith(client: object): FeedPorts {
   return {
     client: client as FeedPorts['client'],
-    outbox: new Outbox((_, sent) => sent(), { bytes: 0 }),
+    outbox: new Outbox(
+      (_, sent) => sent(),
+      budgetOf().open('client'),
+      () => {},
+    ),
     options: {},
     ended: Promise.resolve(),
     fail: () => {},

@@ -10,6 +10,12 @@
 
 import type { Socket } from 'node:net'
 import { type CacheError, toCacheError } from '../../../kernel/errors.ts'
+import {
+  ALLOWANCE_BYTES,
+  type ConnectionBudget,
+  type ConnectionShare,
+  FLOOR_BYTES,
+} from '../../../kernel/memory/connection-budget.ts'
 import type { Carrier, CarrierEvents } from '../carrier.ts'
 import { DirectPings } from './direct-pings.ts'
 import { FrameParser, unexpected, violation } from './frame-parser.ts'
@@ -27,13 +33,15 @@ import {
 } from './frames.ts'
 import { Inflow } from './inflow.ts'
 import { Outflow } from './outflow.ts'
-import { copyOfRead, readInto } from './socket-reads.ts'
+import { copyOfRead, limitReads, READ_BYTES_MAX, readInto } from './socket-reads.ts'
 
 /**
  * The maximum number of control frames that may wait to be written. A ringcache peer never causes this many, because it
  * limits its unanswered pings and respects the flow-control window.
  */
 const UNSENT_CONTROL_MAX = 64
+/** A read of this size fits into the allowance of a connection. */
+const READ_BYTES_MIN = ALLOWANCE_BYTES / 4
 
 export abstract class DirectCarrier extends FrameParser implements Carrier {
   /** The first error on the connection. Later errors are only its consequences. */
@@ -50,9 +58,13 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   #events: CarrierEvents | undefined
   #unsentControlCount = 0
   #hasEnded = false
+  #share: ConnectionShare | undefined
   #isPausedBriefly = false
   #isReading = true
+  /** Whether the last read has filled its buffer, so that more data is probably there. */
+  #hasMore = false
   #hasActivity = true
+  #queuedBytesAtCheck = 0
 
   /** @param lastFrame the frame with which this end signals that it has finished sending */
   protected constructor(socket: Socket, lastFrame: Buffer, isAccepted = false) {
@@ -89,6 +101,15 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     return this.socket.destroyed ? 0 : this.#outflow.queuedBytes
   }
 
+  get heldBytes(): number {
+    return this.#outflow.heldBytes + this.inflow.heldBytes
+  }
+
+  limitBy(share: ConnectionShare): void {
+    this.#share = share
+    limitReads(this.socket, () => this.#nextReadBytes(share.budget))
+  }
+
   start(events: CarrierEvents): void {
     this.#events = events
     this.inflow.receiver = events
@@ -97,11 +118,13 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
 
   send(message: Uint8Array): void {
     if (!this.socket.destroyed) this.#outflow.send(message)
+    if (!this.#isReading) this.#stopOrStartReading()
   }
 
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
     if (this.socket.destroyed) sent()
     else this.#outflow.sendParts(head, parts, sent)
+    if (!this.#isReading) this.#stopOrStartReading()
   }
 
   join(): void {
@@ -132,16 +155,23 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     else this.#pings.listen(answered)
   }
 
-  /** Returns whether any data has arrived since this method was last called, or is waiting to be read. */
+  /**
+   * Returns whether any data has arrived since this method was last called. While the socket is not read, the peer counts
+   * as active unless it has stopped taking what is sent to it.
+   */
   takeActivity(): boolean {
-    const hasActivity = this.#hasActivity || !this.#isReading
+    const { writableLength } = this.socket
+    const isTaking = writableLength === 0 || writableLength !== this.#queuedBytesAtCheck
+    const hasActivity = this.#hasActivity || (!this.#isReading && isTaking)
     this.#hasActivity = false
+    this.#queuedBytesAtCheck = writableLength
     return hasActivity
   }
 
   end(): void {
     // Nobody may resume the stream from now on, and the end of the connection has to be noticed.
     this.#isPausedBriefly = false
+    this.#share = undefined
     this.#stopOrStartReading()
     this.#outflow.end(this.#lastFrame, () => {
       this.#hasEnded = true
@@ -197,18 +227,42 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
 
   #read(end: number, bytes: Uint8Array): void {
     this.#hasActivity = true
+    this.#hasMore = end === bytes.length
     try {
       this.readFrames(bytes, end)
       this.#pings.arrived()
-      if (this.#isPausedBriefly) this.#stopOrStartReading()
+      if (this.inflow.heldBytes > 0) this.#stopOrStartReading()
     } catch (error) {
       this.#fail(toCacheError(error))
     }
   }
 
-  /** During a brief pause, the data that follows one read stays in the kernel and with the sender. */
+  /**
+   * What a read brings may have to wait in memory. All connections can get data at the same moment, so their first reads
+   * must fit into the budget together.
+   */
+  #nextReadBytes(budget: ConnectionBudget): number {
+    if (!budget.isCongested && this.#hasMore) return READ_BYTES_MAX
+    const blocks = budget.isCongested
+      ? 1
+      : Math.ceil(FLOOR_BYTES / 2 / READ_BYTES_MIN / budget.connectionCount)
+    return Math.min(READ_BYTES_MAX, blocks * READ_BYTES_MIN + (this.#events?.missingBytes ?? 0))
+  }
+
+  /**
+   * Returns whether a paused stream keeps reading its socket. It does so in a long pause, to answer pings. While the budget
+   * is congested, it reads only to find the window update that its output waits for.
+   */
+  #readsAhead(): boolean {
+    const share = this.#share
+    share?.update()
+    if (this.#isPausedBriefly) return false
+    return share === undefined || !share.budget.isCongested || (this.#outflow.awaitsWindow && share.mayGrow())
+  }
+
+  /** Data that is not read stays in the kernel and with the sender. */
   #stopOrStartReading(): void {
-    const isReading = !this.#isPausedBriefly || !this.inflow.isHolding || this.socket.destroyed
+    const isReading = this.inflow.heldBytes === 0 || this.socket.destroyed || this.#readsAhead()
     if (isReading === this.#isReading) return
     this.#isReading = isReading
     this.#pings.setReading(isReading)

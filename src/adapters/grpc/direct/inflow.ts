@@ -6,6 +6,7 @@
  * buffered here.
  */
 
+import { discardBuffer } from '../../../kernel/memory/free-buffer.ts'
 import type { CarrierEvents } from '../carrier.ts'
 import { violation } from './frame-parser.ts'
 import { INITIAL_WINDOW_BYTES } from './frames.ts'
@@ -18,8 +19,8 @@ const RENEW_SHARE = 1 / 4
  */
 export const INCREMENT_BYTES_MIN: number = Math.floor(INITIAL_WINDOW_BYTES * RENEW_SHARE)
 /** Buffered bytes are packed into blocks, so that many short frames take no more memory than one long frame. */
-const BLOCK_BYTES = 16 * 1024
-const SPARE_BLOCKS_MAX = 128
+const BLOCK_BYTES = 8 * 1024
+const SPARE_BLOCKS_MAX = 256
 /**
  * Blocks that all streams of the process reuse. On a busy node, a block waits long enough to reach V8's old generation,
  * where only a full collection would free it.
@@ -74,8 +75,8 @@ export class Inflow {
     this.#checkEnd()
   }
 
-  get isHolding(): boolean {
-    return this.#waiting.length > 0
+  get heldBytes(): number {
+    return this.#waiting.length * BLOCK_BYTES
   }
 
   widen(windowBytes: number): void {
@@ -96,6 +97,7 @@ export class Inflow {
       if (block.start < block.end) continue
       this.#waiting.shift()
       if (spareBlocks.length < SPARE_BLOCKS_MAX) spareBlocks.push(block.bytes)
+      else discardBuffer(block.bytes.buffer)
     }
     this.#checkEnd()
   }

@@ -11,6 +11,7 @@
  */
 
 import type { Socket } from 'node:net'
+import { discardBuffer } from '../../../kernel/memory/free-buffer.ts'
 import { IS_NODE } from '../../system/runtime.ts'
 import { MessageWriter, PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { violation } from './frame-parser.ts'
@@ -18,6 +19,8 @@ import { FRAME_BYTES_MAX, HEADER_BYTES, INITIAL_WINDOW_BYTES, STREAM, Type, writ
 import { INCREMENT_BYTES_MIN } from './inflow.ts'
 
 const WINDOW_BYTES_MAX = 2 ** 31 - 1
+/** There are two sizes of shared buffers, so that a socket that keeps one for a small frame holds little memory. */
+const SMALL_SHARED_BYTES = 16 * 1024
 const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
@@ -29,7 +32,7 @@ const NOTHING = Buffer.alloc(0)
 const TLS_SHARED_BYTES = 4 * 1024 * 1024
 const TLS_PORTION_BYTES_MIN = 32 * 1024
 
-let shared: ArrayBuffer | undefined
+const shared: [small?: ArrayBuffer | undefined, large?: ArrayBuffer | undefined] = []
 const acceptedTlsFlows = new Set<Outflow>()
 
 interface Piece {
@@ -51,6 +54,8 @@ export class Outflow {
   readonly #writer = new MessageWriter()
   readonly #waiting: Piece[] = []
   #waitingBytes = 0
+  /** The size of a formerly shared buffer that the socket still needs. */
+  #keptBytes = 0
   #windowBytes = INITIAL_WINDOW_BYTES
   /** The frame that ends the stream. The frame is held here until all queued data has been sent. */
   #end: Piece | undefined
@@ -74,6 +79,16 @@ export class Outflow {
 
   get queuedBytes(): number {
     return this.#waitingBytes + this.#socket.writableLength
+  }
+
+  /** A buffer stays in memory until its last byte has left. */
+  get heldBytes(): number {
+    return Math.max(this.queuedBytes, this.#writer.heldBytes + this.#keptBytes)
+  }
+
+  /** Whether queued data can leave only after a window update has been read. */
+  get awaitsWindow(): boolean {
+    return this.#waitingBytes > 0 && this.#windowBytes === 0
   }
 
   send(message: Uint8Array): void {
@@ -148,14 +163,21 @@ export class Outflow {
   }
 
   #sendShared(message: Uint8Array, length: number): void {
-    shared ??= new ArrayBuffer(SHARED_BYTES)
-    const frame = Buffer.from(shared, 0, HEADER_BYTES + length)
+    const size = HEADER_BYTES + length <= SMALL_SHARED_BYTES ? 0 : 1
+    shared[size] ??= new ArrayBuffer(size === 0 ? SMALL_SHARED_BYTES : SHARED_BYTES)
+    const frame = Buffer.from(shared[size], 0, HEADER_BYTES + length)
     writeHeader(frame, length, Type.data, 0, STREAM)
     writeMessage(frame, HEADER_BYTES, message, 0)
     this.#socket.write(frame)
     if (this.#socket.writableLength === 0) return
-    shared = undefined
-    this.#socket.write(NOTHING, () => this.checkDrained())
+    const kept = shared[size]
+    shared[size] = undefined
+    this.#keptBytes = kept.byteLength
+    this.#socket.write(NOTHING, () => {
+      if (!this.#socket.destroyed) discardBuffer(kept)
+      this.#keptBytes = 0
+      this.checkDrained()
+    })
   }
 
   #add(bytes: Uint8Array, done: Piece['done']): void {

@@ -14,7 +14,7 @@ import { IS_NODE } from '../../system/runtime.ts'
 /** The callback for a socket read. The bytes up to `end` are valid only until the callback returns. */
 export type OnRead = (end: number, bytes: Uint8Array) => void
 
-const BUFFER_BYTES = 256 * 1024
+export const READ_BYTES_MAX: number = 256 * 1024
 /**
  * The size of the slabs from which copies of small messages are allocated. Slabs are small, because a long-lived
  * message keeps its whole slab in memory.
@@ -52,14 +52,30 @@ export function copyOfRead(view: Uint8Array): Uint8Array {
   return copy
 }
 
+/**
+ * Lets `nextBytes` choose the size of each read of a socket that `readInto` reads. Node.js asks at the end of the
+ * previous read.
+ */
+export function limitReads(socket: Socket, nextBytes: () => number): void {
+  const generator = memberOf(socket, 'kBufferGen')
+  if (generator === undefined) return
+  let size = READ_BYTES_MAX
+  Reflect.set(socket, generator, (): Uint8Array | undefined => {
+    const previous = size
+    size = nextBytes()
+    return size === previous ? undefined : shared?.subarray(0, size)
+  })
+}
+
+function memberOf(socket: Socket, name: string): symbol | undefined {
+  return Object.getOwnPropertySymbols(socket).find(({ description }) => description === name)
+}
+
 function useSharedBuffer(socket: Socket, onRead: OnRead): void {
-  const symbols = Object.getOwnPropertySymbols(socket)
-  const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) =>
-    symbols.find(({ description }) => description === name),
-  )
+  const [buffer, callback] = [memberOf(socket, 'kBuffer'), memberOf(socket, 'kBufferCb')]
   const handle: { useUserBuffer?(buffer: Uint8Array): void } | null = Reflect.get(socket, '_handle')
   if (buffer === undefined || callback === undefined || typeof handle?.useUserBuffer !== 'function') return
-  shared ??= new Uint8Array(BUFFER_BYTES)
+  shared ??= new Uint8Array(READ_BYTES_MAX)
   Reflect.set(socket, buffer, shared)
   Reflect.set(socket, callback, onRead)
   handle.useUserBuffer(shared)

@@ -21,7 +21,7 @@ export function awaitsCaller(stream: ServerHttp2Stream): boolean {
 }
 
 /** Ends the call at once, and drops its unsent reply. A gRPC client reports this as RESOURCE_EXHAUSTED. */
-function reset(stream: ServerHttp2Stream): void {
+export function reset(stream: ServerHttp2Stream): void {
   // `close` only sets the error code here, because it would wait until the caller has read the reply.
   stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM)
   stream.destroy()

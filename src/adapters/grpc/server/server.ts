@@ -31,6 +31,7 @@ import { Admission, type AdmissionOptions, STREAMS_PER_CONNECTION_MAX } from './
 import { Departures } from './departures.ts'
 import { refuse, sessionOf, takeStreams } from './http2-server.ts'
 import { admitRequest } from './request-gate.ts'
+import { SharedWindows } from './shared-windows.ts'
 
 export interface GrpcServerOptions extends AdmissionOptions {
   readonly accept: Accept
@@ -69,6 +70,9 @@ export interface LateService {
   load(): Promise<GrpcService>
 }
 
+/** The tunnel through which a connection arrives. */
+type Relayed = Pick<Remote, 'relay' | 'share'>
+
 const MIB = 1024 * 1024
 /**
  * Matches the Cache calls whose requests count towards the memory budget, because they can carry values. Watch,
@@ -99,6 +103,7 @@ export class GrpcServer {
   readonly #admission: Admission
   readonly #departures = new Departures(KEEPALIVE_TIMEOUT_MS)
   readonly #remotes: WeakMap<Http2Session, Remote> = new WeakMap()
+  readonly #windows = new SharedWindows()
   readonly #streams: AcceptedStreams
   readonly #isDirect: boolean
 
@@ -183,9 +188,9 @@ export class GrpcServer {
     return this.#tls?.isBusy === true || this.#admission.lacksFiles
   }
 
-  readonly acceptTunnel: AcceptTunnel = (tunnel, { address, relay }) => {
+  readonly acceptTunnel: AcceptTunnel = (tunnel, { address, ...relayed }) => {
     const socket = new TunnelSocket(tunnel, address)
-    this.#connected(socket.asSocket, relay)
+    this.#connected(socket.asSocket, relayed)
     return socket.handler
   }
 
@@ -208,8 +213,7 @@ export class GrpcServer {
     this.#server.forceShutdown()
   }
 
-  /** @param relay the id of the node that relays the connection, if any */
-  #connected(socket: Socket, relay?: string): void {
+  #connected(socket: Socket, relayed?: Relayed): void {
     this.#sockets.add(socket)
     socket.once('close', () => this.#sockets.delete(socket))
     // Ignore socket errors, which would be uncaught without a listener. HTTP/2 reports a broken connection through its
@@ -226,12 +230,12 @@ export class GrpcServer {
       setTimeout(() => socket.destroy(), REFUSED_MS).unref()
       return
     }
-    if (this.#tls === undefined) void this.#choosePath(socket, relay)
-    else if (relay === undefined) this.#tls.take(socket)
+    if (this.#tls === undefined) void this.#choosePath(socket, relayed)
+    else if (relayed === undefined) this.#tls.take(socket)
     else
       this.#tls.take(socket, (inner) => {
         showCaller(inner, socket)
-        void this.#choosePath(inner, relay)
+        void this.#choosePath(inner, relayed)
       })
   }
 
@@ -239,9 +243,9 @@ export class GrpcServer {
    * Reads the first bytes of a connection. If they are ringcache's handshake, ringcache's own HTTP/2 implementation
    * (the direct path) handles the connection. Otherwise grpc-js handles it.
    */
-  async #choosePath(socket: Socket, relay?: string): Promise<void> {
+  async #choosePath(socket: Socket, relayed?: Relayed): Promise<void> {
     this.#departures.pace(socket)
-    const remote = { ...this.#remoteOf(socket, 'direct'), ...(relay && { relay }) }
+    const remote = { ...this.#remoteOf(socket, 'direct'), ...relayed }
     // If the TLS policy refuses the peer, do not use ringcache's own HTTP/2 implementation, which cannot send such a
     // refusal. The peer then reconnects with node:http2 and is told the reason.
     const isAllowed = this.#isDirect && this.#tls?.refusal(remote.tls, EXCHANGE_PATHS.cache) === undefined
@@ -310,7 +314,11 @@ export class GrpcServer {
     if (service === undefined || !headers['content-type']?.startsWith('application/grpc')) return false
     const { session } = http2
     if (service === 'cache' && isAlone() && session !== undefined) this.#departures.watch(session)
-    this.#streams.accept(service, new AcceptedHttp2(http2, isAlone, PINGS_HEADER in headers), remote)
+    this.#streams.accept(
+      service,
+      new AcceptedHttp2(http2, isAlone, PINGS_HEADER in headers, this.#windows),
+      remote,
+    )
     return true
   }
 }

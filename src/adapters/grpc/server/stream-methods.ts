@@ -8,6 +8,8 @@ import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Caller } from '../../../security/audited-admin.ts'
 import type { CacheStreams, StreamContext, StreamRequests } from '../../../wire/services/cache-streams.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
+import { reset } from './call-transfer.ts'
+import { streamOf } from './http2-server.ts'
 import { contextOf, statusOf } from './unary-service.ts'
 
 /** The maximum number of open Subscribe and Watch streams. */
@@ -27,7 +29,11 @@ export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): 
       )
     open++
     try {
-      const context: StreamContext = { ...contextOf(call), send: (reply, sent) => call.write(reply, sent) }
+      const context: StreamContext = {
+        ...contextOf(call),
+        send: (reply, sent) => call.write(reply, sent),
+        reset: () => reset(streamOf(call)),
+      }
       await streams(method, call.request, context, await callerOf(call, 'client.called', ports))
     } finally {
       open--

@@ -47,6 +47,8 @@ export class Outcome {
   waits = false
   /** The bytes of request, payload and value that the outcome held when it began to wait. */
   heldBytes = 0
+  /** The memory of a write while it waits, as its sink counts it. */
+  writeBytes = 0
 
   constructor(sink: OutcomeSink, requestId: number, opcode: number, deadlineMs: number) {
     this.sink = sink

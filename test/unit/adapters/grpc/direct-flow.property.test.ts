@@ -16,7 +16,10 @@ import { AcceptedDirect, DialledDirect } from '../../../../src/adapters/grpc/dir
 import * as frames from '../../../../src/adapters/grpc/direct/frames.ts'
 import { GrpcServerStream } from '../../../../src/adapters/grpc/server/server-stream.ts'
 import { ByteWriter } from '../../../../src/kernel/bytes.ts'
+import { FLOOR_BYTES } from '../../../../src/kernel/memory/connection-budget.ts'
+import { VirtualTime } from '../../../../src/testing/virtual-time.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../../src/wire/frames.ts'
+import { budgetOf } from '../../../support/replicas/connection-budget.ts'
 import { sized } from '../../../support/runner/test-size.ts'
 
 /**
@@ -52,14 +55,22 @@ class Wire extends Duplex {
 function createEndpoint(carrier: Carrier, wire: Wire) {
   const stream = new GrpcServerStream(carrier, 'peer', { widen() {}, closed() {} })
   const end = { stream, wire, sent: [] as Uint8Array[], got: [] as Uint8Array[], ends: [] as unknown[] }
-  const state = { lent: 0, pausesAfterFrame: false, awaitsDrain: false }
+  const state = {
+    lent: 0,
+    pausesAfterFrame: false,
+    awaitsDrain: false,
+    onFrame: (): unknown => 0,
+    onDrained() {},
+  }
   stream.start({
     frame: (body) => {
       end.got.push(body)
       if (state.pausesAfterFrame) stream.pause()
+      state.onFrame()
     },
     drained: () => {
       state.awaitsDrain = false
+      state.onDrained()
     },
     closed: (error) => end.ends.push(error),
   })
@@ -78,6 +89,7 @@ function createEndpoint(carrier: Carrier, wire: Wire) {
     const parts = [payload.subarray(0, bytes >> 1), payload.subarray(bytes >> 1)]
     if (!(inParts ? stream.sendParts(head, parts, reuse) : stream.send(whole))) state.awaitsDrain = true
     whole.fill(0xcc)
+    return !state.awaitsDrain
   }
   return { ...end, state, send }
 }
@@ -145,6 +157,48 @@ it('a direct connection delivers every frame complete and in order, and then clo
       assert.deepEqual([end.state.lent, end.state.awaitsDrain, end.ends], [0, false, [undefined]])
   })
   await fc.assert(property, { numRuns: sized(40, 1000) })
+})
+
+it('streams that stop reading for the budget finish their work, even if window updates lie behind their requests', async () => {
+  const kinds = fc.record({
+    count: fc.integer({ min: 2, max: 6 }),
+    requestBytes: fc.constantFrom(100, 20_000, 200_000),
+    replyBytes: fc.constantFrom(100, 300_000),
+    readBytes: fc.constantFrom(8192, 100_000, 1 << 30),
+  })
+  const property = fc.asyncProperty(kinds, async ({ count, requestBytes, replyBytes, readBytes }) => {
+    const time = new VirtualTime()
+    const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+    // Other connections hold nearly all that the budget allows, so that only one of these can grow at a time.
+    for (let left = FLOOR_BYTES - 20_000; left > 0; left -= 20_000) {
+      const share = budget.open('other')
+      share.add({ heldBytes: 20_000, proceed() {} })
+      share.update()
+    }
+    const pairs = Array.from({ length: count }, connectedPair)
+    for (const { ends, accepted } of pairs) {
+      const [client, node] = ends
+      accepted.widen(WINDOW_BYTES)
+      node.stream.limitBy(budget.open('client'))
+      node.state.onFrame = () => node.send(replyBytes, false) || node.stream.pause()
+      node.state.onDrained = () => node.stream.resume()
+      for (let i = 0; i < 20; i++) client.send(requestBytes, false)
+    }
+    const movedBytes = () =>
+      pairs.flatMap(({ ends }) => ends).reduce((sum, { wire }) => sum + wire.movedBytes, 0)
+    for (let idleRounds = 0; idleRounds < 3; await turn()) {
+      const before = movedBytes()
+      for (const { ends } of pairs) {
+        ends[0].wire.moveTo(ends[1].wire, readBytes)
+        ends[1].wire.moveTo(ends[0].wire, 1 << 30)
+      }
+      await time.advance(0)
+      idleRounds = movedBytes() === before ? idleRounds + 1 : 0
+    }
+    for (const { ends } of pairs) assert.equal(ends[0].got.length, 20)
+    assert.equal(budget.heldBytes, 20_000 * Math.ceil((FLOOR_BYTES - 20_000) / 20_000))
+  })
+  await fc.assert(property, { numRuns: sized(8, 100) })
 })
 
 it.each([

@@ -2,10 +2,14 @@
 
 import { expect, it, vi } from 'vitest'
 import { MessageOutbox, type StreamSubscription } from '../../../../src/features/messages/message-outbox.ts'
+import { SharedMessages } from '../../../../src/features/messages/shared-messages.ts'
 import { ByteReader } from '../../../../src/kernel/bytes.ts'
+import type { ConnectionBudget } from '../../../../src/kernel/memory/connection-budget.ts'
 import { openFrame } from '../../../../src/wire/frames.ts'
 import type { FrameStream } from '../../../../src/wire/transport.ts'
+import { budgetOf } from '../../../support/replicas/connection-budget.ts'
 
+const MIB = 1024 * 1024
 const MESSAGE = new Uint8Array(60_000)
 
 class Client {
@@ -15,7 +19,7 @@ class Client {
   isSlow = false
   #ends: (() => void)[] = []
 
-  constructor() {
+  constructor(budget: ConnectionBudget) {
     const stream = {
       send: (message: Uint8Array) => {
         this.sent.push(openFrame(message).slice())
@@ -27,7 +31,7 @@ class Client {
       nextTurn() {},
       endOfTurn: (task: () => void) => this.#ends.push(task),
     }
-    this.outbox = new MessageOutbox(stream, scheduler)
+    this.outbox = new MessageOutbox(stream, budget.open('client'), scheduler)
     this.subscription = { id: 7, outbox: this.outbox, lost: 0 }
   }
 
@@ -36,27 +40,54 @@ class Client {
   }
 }
 
-it("fast clients get all messages, even if slow clients have filled the node's message buffer", () => {
-  const room = { bytesMax: 1_000_000, heldBytes: 0 }
-  const [slow, quick] = [new Client(), new Client()]
-  slow.isSlow = true
-  for (let n = 0; n < 100; n++) {
-    for (const { outbox, subscription } of [slow, quick]) outbox.add(subscription, MESSAGE, room)
-    for (const client of [slow, quick]) client.endTurn()
+function nodeWith(isReserveLow = false) {
+  const memory = { limitBytes: 2 ** 28, isReserveLow: () => isReserveLow }
+  const budget = budgetOf(undefined, memory)
+  const messages = new SharedMessages(budget)
+  const publish = (clients: readonly Client[], bytes: Uint8Array = MESSAGE): void => {
+    const message = messages.add(bytes)
+    for (const { outbox, subscription } of clients) outbox.add(subscription, message)
+    message.release()
+    for (const client of clients) client.endTurn()
   }
-  expect(slow.subscription.lost).toBeGreaterThan(0)
-  expect(quick.sent).toHaveLength(100)
-  expect(quick.subscription.lost).toBe(0)
+  const slowClients = (count: number): Client[] => {
+    const clients = Array.from({ length: count }, () => Object.assign(new Client(budget), { isSlow: true }))
+    publish(clients)
+    return clients
+  }
+  return { budget, publish, slowClients }
+}
+
+it.for([
+  [false, 16 * MIB + 100 * 128 * 1024],
+  [true, 8 * MIB + 100 * 16 * 1024],
+] as const)(
+  'fast clients get all messages when slow ones have used the budget (memory is short: %s)',
+  ([isShort, bytesMax]) => {
+    const { budget, publish, slowClients } = nodeWith(isShort)
+    const [slow, quick] = [slowClients(100), new Client(budget)]
+    for (let n = 0; n < 10; n++) for (const client of [...slow, quick]) publish([client])
+    expect(slow.filter(({ subscription }) => subscription.lost === 0)).toEqual([])
+    expect([quick.sent.length, quick.subscription.lost]).toEqual([10, 0])
+    expect(budget.messageBytes).toBeLessThan(bytesMax)
+    for (const { outbox } of slow) outbox.close()
+    expect(budget.messageBytes).toBe(0)
+  },
+)
+
+it('a message for many slow clients counts once', () => {
+  const { budget, publish, slowClients } = nodeWith(true)
+  const slow = slowClients(500)
+  for (let n = 0; n < 50; n++) publish(slow)
+  expect(slow.filter(({ subscription }) => subscription.lost > 0)).toEqual([])
+  expect(budget.messageBytes).toBeLessThan(5 * MIB)
 })
 
 it('a message that is queued for a slow client is copied out of its original buffer', () => {
-  const room = { bytesMax: 1_000_000, heldBytes: 0 }
-  const client = new Client()
-  client.isSlow = true
-  client.outbox.add(client.subscription, MESSAGE, room)
-  client.endTurn()
+  const { publish, slowClients } = nodeWith()
+  const [client] = slowClients(1) as [Client]
   const buffer = new Uint8Array(100_000).fill(1)
-  client.outbox.add(client.subscription, buffer.subarray(0, 2), room)
+  publish([client], buffer.subarray(0, 2))
   buffer.fill(2)
   client.outbox.drained()
   expect([...(client.sent[1]?.subarray(-2) ?? [])]).toEqual([1, 1])
@@ -66,23 +97,17 @@ it.for([
   ['has its own buffer is not copied', new Uint8Array(60_000), 0],
   ['shares its buffer is copied once', new Uint8Array(60_000).subarray(0, 2000), 1],
 ] as const)('for many slow clients, a message that %s', ([, message, copies]) => {
-  const room = { bytesMax: 1_000_000, heldBytes: 0 }
+  const { publish, slowClients } = nodeWith()
   const slice = vi.spyOn(message, 'slice')
-  for (let n = 0; n < 12; n++) {
-    const client = new Client()
-    client.isSlow = true
-    client.outbox.add(client.subscription, MESSAGE, room)
-    client.endTurn()
-    client.outbox.add(client.subscription, message, room)
-    expect(client.subscription.lost).toBe(0)
-  }
+  publish(slowClients(12), message)
   expect(slice).toHaveBeenCalledTimes(copies)
 })
 
 it('a client is notified of a lost message, even if no further message is published', () => {
-  const client = new Client()
-  client.outbox.add(client.subscription, new Uint8Array(200_000), { bytesMax: 100_000, heldBytes: 0 })
-  client.endTurn()
+  const { budget, publish } = nodeWith()
+  const client = new Client(budget)
+  budget.messageBytes = budget.messageBytesMax
+  publish([client], new Uint8Array(200_000))
   expect(client.sent).toHaveLength(1)
   const r = new ByteReader(client.sent[0] as Uint8Array)
   expect([r.uint8(), r.varint(), r.varint(), r.remaining]).toEqual([expect.any(Number), 7, 1, 0])

@@ -1,0 +1,262 @@
+/**
+ * The one account for the bytes that wait in the connections of a node's clients, in both directions
+ * (docs/internals/decisions/0049-one-budget-for-connections.md). The streams between nodes are not part of it.
+ *
+ * Invariants:
+ * - A connection may always hold ALLOWANCE_BYTES, so small calls never wait for the budget.
+ * - While the budget is *congested*, no queue grows. A connection holds only the frame that it reads or writes.
+ * - While memory is short, a connection takes more only if those that hold more than it hold less than FLOOR_BYTES
+ *   together. The largest can therefore always finish, and no set of connections can wait for each other.
+ * - While memory is short, none takes more as long as FLOOR_BYTES of writes wait for their replicas.
+ * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
+ *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
+ * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
+ */
+
+import { CacheError } from '../errors.ts'
+import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
+import type { MemoryAccount } from './memory-account.ts'
+
+/** A part of a connection that holds bytes, such as a stream or a queue of requests. */
+export interface Holder {
+  readonly heldBytes: number
+  /** Whether the bytes stay until the peer sends or reads more. */
+  readonly awaitsPeer?: boolean
+  /** Called when the connection may ask again, after `mayGrow` has returned false. */
+  proceed(): void
+  /** Drops the bytes, and ends the connection. */
+  cancel?(error: CacheError): void
+}
+
+export interface ConnectionBudgetPorts {
+  readonly memory: Pick<MemoryAccount, 'isReserveLow' | 'limitBytes'>
+  readonly scheduler: Scheduler
+  /** The option `limits.credit`, which a single stream must be able to use. */
+  readonly creditBytes: number
+  onCancelled(address: string, error: CacheError): void
+}
+
+const MIB = 1024 * 1024
+export const ALLOWANCE_BYTES: number = 16 * 1024
+const QUEUES_BYTES = 4 * MIB
+/** The connections may hold this much however short memory is, and the waiting messages too. */
+export const FLOOR_BYTES: number = 8 * MIB
+/** While memory is not short, messages may take this share of its limit, or MESSAGES_BYTES_MIN if that is more. */
+const MESSAGES_SHARE = 1 / 16
+const MESSAGES_BYTES_MIN = 16 * MIB
+const WINDOWS_SHARE = 1 / 32
+/** A peer that moves 0.5 MB/s shows progress within this time, because it has at most 1 MiB to take in one piece. */
+export const STALL_MS = 2000
+const CHECK_MS = 100
+const WAKES_PER_TURN = 64
+
+/** One connection's part of the budget. */
+export class ConnectionShare {
+  readonly budget: ConnectionBudget
+  readonly address: string
+  readonly holders: Holder[] = []
+  /** What the connection held at the last `update`. */
+  bytes = 0
+  /** For how long it has waited for its peer. Checks add to this time, so that a stall of this node does not count. */
+  stalledMs = 0
+
+  constructor(budget: ConnectionBudget, address: string) {
+    this.budget = budget
+    this.address = address
+  }
+
+  add(holder: Holder): void {
+    if (this.holders.push(holder) === 1) this.budget.connectionCount++
+  }
+
+  remove(holder: Holder): void {
+    const at = this.holders.indexOf(holder)
+    if (at < 0) return
+    this.holders.splice(at, 1)
+    if (this.holders.length === 0) this.budget.connectionCount--
+    this.update()
+  }
+
+  /** Counts the bytes again. Fewer bytes than before count as progress. */
+  update(): void {
+    let bytes = 0
+    for (const { heldBytes } of this.holders) bytes += heldBytes
+    if (bytes < this.bytes) this.stalledMs = 0
+    this.budget.record(this, bytes)
+  }
+
+  /** Returns whether the connection may take bytes beyond its allowance. If not, its holders get `proceed` later. */
+  mayGrow(): boolean {
+    this.update()
+    return this.budget.admits(this)
+  }
+}
+
+export class ConnectionBudget {
+  /** The bytes of the connections that hold more than their allowance. */
+  heldBytes = 0
+  /** The bytes of published messages and of changes that wait for their receivers. */
+  messageBytes = 0
+  connectionCount = 0
+  /** The memory of the writes that wait for their replicas. They leave without the help of any client. */
+  #writeBytes = 0
+  readonly #ports: ConnectionBudgetPorts
+  readonly #queuesBytes: number
+  readonly #large = new Set<ConnectionShare>()
+  readonly #waiting = new Set<ConnectionShare>()
+  /** The connection that has been told to proceed, and so does not queue behind the others. */
+  #proceeding: ConnectionShare | undefined
+  /** The connection that may grow although stalled ones hold the budget. */
+  #overtaking: ConnectionShare | undefined
+  #isWakeScheduled = false
+  readonly #check: SleepingTimer
+
+  constructor(ports: ConnectionBudgetPorts) {
+    this.#ports = ports
+    this.#queuesBytes = Math.max(QUEUES_BYTES, ports.creditBytes)
+    this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
+  }
+
+  get isCongested(): boolean {
+    return this.heldBytes > this.#queuesBytes
+  }
+
+  /** How many bytes of messages may wait for all clients together. */
+  get messageBytesMax(): number {
+    const { limitBytes } = this.#ports.memory
+    return this.#isMemoryShort ? FLOOR_BYTES : Math.max(MESSAGES_BYTES_MIN, limitBytes * MESSAGES_SHARE)
+  }
+
+  /** How many bytes the node may produce for each connection at once, when all of them may ask at the same moment. */
+  get portionBytes(): number {
+    if (this.isCongested) return ALLOWANCE_BYTES / 2
+    if (!this.#isMemoryShort) return Number.POSITIVE_INFINITY
+    return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / this.connectionCount)
+  }
+
+  /** How many bytes the peers may send unasked to those connections that cannot stop reading. */
+  get windowBytesMax(): number {
+    return Math.max(FLOOR_BYTES, this.#ports.memory.limitBytes * WINDOWS_SHARE)
+  }
+
+  /** Whether memory is short, and the connections and messages together hold more than is always allowed. */
+  get isOverdrawn(): boolean {
+    return this.heldBytes + this.messageBytes >= FLOOR_BYTES && this.#isMemoryShort
+  }
+
+  addWriteBytes(bytes: number): void {
+    this.#writeBytes += bytes
+    if (bytes < 0 && this.#waiting.size > 0) this.#wakeSoon()
+  }
+
+  open(address: string): ConnectionShare {
+    return new ConnectionShare(this, address)
+  }
+
+  close(): void {
+    this.#check.cancel()
+  }
+
+  /** Only `ConnectionShare` calls this method and the next. */
+  record(share: ConnectionShare, bytes: number): void {
+    const change = countedBytes(bytes) - countedBytes(share.bytes)
+    share.bytes = bytes
+    if (share.holders.length === 0) this.#waiting.delete(share)
+    if (change === 0) return
+    this.heldBytes += change
+    if (bytes > ALLOWANCE_BYTES) this.#large.add(share)
+    else this.#large.delete(share)
+    if (change < 0) this.#wakeSoon()
+    else if (this.heldBytes + this.messageBytes > this.#queuesBytes) this.#check.wake()
+  }
+
+  admits(share: ConnectionShare): boolean {
+    if (share === this.#overtaking) return true
+    const isNext = this.#waiting.size === 0 || share === this.#proceeding || this.#large.has(share)
+    if (isNext && this.#hasRoomFor(share)) return true
+    this.#waiting.add(share)
+    this.#check.wake()
+    if (!isNext) this.#wakeSoon()
+    return false
+  }
+
+  /** A crowd can fill its connections within one turn of the event loop, and so before the next sample of the memory. */
+  get #isMemoryShort(): boolean {
+    return this.#ports.memory.isReserveLow(this.heldBytes + this.#writeBytes)
+  }
+
+  #hasRoomFor(share: ConnectionShare): boolean {
+    if (this.heldBytes + this.#writeBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
+    if (this.#writeBytes >= FLOOR_BYTES) return false
+    let aheadBytes = 0
+    for (const { bytes } of this.#large) if (bytes > share.bytes) aheadBytes += bytes
+    return aheadBytes < FLOOR_BYTES
+  }
+
+  #wakeSoon(): void {
+    if (this.#isWakeScheduled || this.#waiting.size === 0) return
+    this.#isWakeScheduled = true
+    this.#ports.scheduler.nextTurn(() => {
+      this.#isWakeScheduled = false
+      this.#wake()
+    })
+  }
+
+  #wake(): void {
+    for (let left = Math.min(WAKES_PER_TURN, this.#waiting.size); left > 0; left--) {
+      let next: ConnectionShare | undefined
+      for (const share of this.#waiting)
+        if (next === undefined || countedBytes(share.bytes) > countedBytes(next.bytes)) next = share
+      if (next === undefined || !this.#hasRoomFor(next)) return
+      this.#proceed(next)
+    }
+    this.#wakeSoon()
+  }
+
+  #proceed(share: ConnectionShare): void {
+    this.#waiting.delete(share)
+    this.#proceeding = share
+    for (const holder of [...share.holders]) holder.proceed()
+    this.#proceeding = undefined
+  }
+
+  /**
+   * Lets the newest waiting connection go first. The queue of a paused crowd moves only as its members are cancelled, and
+   * a client that has asked since then is probably not part of it.
+   */
+  #letNewestOvertake(): void {
+    this.#overtaking = [...this.#waiting].at(-1)
+    if (this.#overtaking !== undefined) this.#proceed(this.#overtaking)
+    this.#overtaking = undefined
+  }
+
+  /** @returns whether further checks are needed */
+  #checkProgress(): boolean {
+    let stalledBytes = 0
+    for (const share of this.#large) {
+      share.update()
+      const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
+      share.stalledMs = awaitsPeer ? share.stalledMs + CHECK_MS : 0
+      if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
+      if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
+    }
+    if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
+      this.#letNewestOvertake()
+    this.#wakeSoon()
+    return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
+  }
+
+  #cancel(share: ConnectionShare): void {
+    const error = new CacheError(
+      'OVERLOADED',
+      `the node is short of memory, and this connection has held ${share.bytes} bytes of it for ${STALL_MS} ms without sending or reading: look for a paused client or a slow link`,
+    )
+    this.#ports.onCancelled(share.address, error)
+    for (const holder of [...share.holders]) holder.cancel?.(error)
+    share.update()
+  }
+}
+
+function countedBytes(bytes: number): number {
+  return bytes > ALLOWANCE_BYTES ? bytes : 0
+}

@@ -1,0 +1,50 @@
+/**
+ * The process of a crowd. It connects the members and reports that. At the next message they all begin their work, and
+ * the process reports the errors once it is done.
+ */
+
+import { once } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { codeOf } from '../../harness/dist.ts'
+import { atOnce } from '../operations/operation.ts'
+import type { CrowdSetting } from './crowd.ts'
+import { clientsOf, plainCallersOf } from './members.ts'
+
+const JOINING_MAX = 10
+/** A paused crowd stands still once. A slow one does so again and again. */
+const PAUSE_MS = 6000
+const SLOW_PAUSE_MS = 300
+const RUN_MS = 100
+/** Listeners are done when nothing has arrived for this long. */
+const QUIET_MS = 1000
+
+function standStill(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
+}
+
+const crowd: CrowdSetting = JSON.parse(process.argv[2] ?? '')
+process.on('disconnect', () => process.exit())
+if (!process.connected) process.exit()
+let eventCount = 0
+const onEvent = (): void => void eventCount++
+const join = crowd.path === 'plain' ? plainCallersOf(crowd, onEvent) : await clientsOf(crowd, onEvent)
+const works: (() => Promise<unknown>)[] = []
+while (works.length < crowd.count)
+  works.push(
+    ...(await atOnce(Math.min(JOINING_MAX, crowd.count - works.length), (at) => join(works.length + at))),
+  )
+process.send?.('connected')
+
+await once(process, 'message')
+const sourceEnded = once(process, 'message')
+const running = Promise.allSettled(works.map((work) => work()))
+if (crowd.pace === 'slow') setInterval(() => standStill(SLOW_PAUSE_MS), SLOW_PAUSE_MS + RUN_MS)
+if (crowd.pace === 'paused') setTimeout(() => standStill(PAUSE_MS), 1)
+const [results] = await Promise.all([running, sourceEnded])
+for (let count = -1; count < eventCount; await sleep(QUIET_MS)) count = eventCount
+const codes = results.flatMap((result) =>
+  result.status === 'fulfilled'
+    ? []
+    : (result.reason.metadata?.get('ringcache-code')[0] ?? codeOf(result.reason)),
+)
+process.send?.({ codes, eventCount })

@@ -1,0 +1,88 @@
+/** The members of a crowd: ringcache's own clients, and callers of plain gRPC. Each has a connection of its own. */
+
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { promisify } from 'node:util'
+import { connectOf } from '../../harness/dist.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
+import { openStub } from '../plain-stub.ts'
+import { connectOnlyTo } from '../relayed-client.ts'
+import { type CrowdSetting, channelOf, keysOf, REGION } from './crowd.ts'
+
+/** Connects a member, and returns its work. Members that only listen have none. */
+export type Join = (index: number) => Promise<() => Promise<unknown>>
+
+const SCANNED_KEYS = 2000
+const NO_WORK = async (): Promise<void> => {}
+
+/** @param onEvent called for each message and change that a member gets, or is told that it has missed */
+export async function clientsOf(crowd: CrowdSetting, onEvent: () => void): Promise<Join> {
+  const { activity, addresses, ca } = crowd
+  const connect =
+    crowd.path === 'relayed' ? connectOnlyTo(crowd.target, crowd.nowhere) : await connectOf(crowd.build)
+  const keys = keysOf(crowd)
+  const value = randomBytes(crowd.valueBytes)
+  return async (index) => {
+    const client = await connect<Uint8Array>({
+      nodes: addresses,
+      ...PATIENT,
+      compression: false,
+      ...(activity === 'near-caches' && { nearCache: { mode: 'update', maxBytes: '4mb' } }),
+      ...(ca === undefined ? {} : { tls: { ca } }),
+    })
+    const cache = client.region(REGION)
+    switch (activity) {
+      case 'read':
+        return () => cache.mget(keys)
+      case 'write':
+        return () => Promise.all(keys.map((key) => cache.set(key, value)))
+      case 'scan':
+        return async () => {
+          let left = SCANNED_KEYS
+          for await (const _ of client.scan('page:*')) if (--left === 0) break
+        }
+      case 'watch': {
+        const changes = await cache.watch({ pattern: '{crowd}:*' })
+        void (async () => {
+          for await (const _ of changes) onEvent()
+        })()
+        return NO_WORK
+      }
+      case 'one-channel':
+      case 'channels':
+        await client.subscribe(channelOf(crowd, index), onEvent, { onMissed: onEvent })
+        return NO_WORK
+      case 'near-caches':
+        await cache.mget(keys)
+        return NO_WORK
+    }
+  }
+}
+
+export function plainCallersOf(crowd: CrowdSetting, onEvent: () => void): Join {
+  const { activity } = crowd
+  // A caller makes one call at a time, so it takes fewer keys than a client.
+  const keys = keysOf(crowd).slice(0, 10)
+  const value = { data: randomBytes(crowd.valueBytes) }
+  return async (index) => {
+    const stub = openStub(crowd.build, crowd.target, crowd.ca)
+    const call = (method: string, request: object): Promise<unknown> =>
+      promisify(stub[method]).call(stub, request, { deadline: Date.now() + 2 * PATIENT.timeout })
+    await call('Has', { key: 'none' })
+    if (activity === 'scan') return () => call('Scan', { pattern: 'page:*', limit: SCANNED_KEYS })
+    if (activity === 'read' || activity === 'write' || activity === 'near-caches')
+      return async () => {
+        for (const key of keys)
+          await (activity === 'write'
+            ? call('Set', { region: REGION, key, value })
+            : call('Get', { region: REGION, key }))
+      }
+    const stream =
+      activity === 'watch'
+        ? stub.Watch({ region: REGION, pattern: '{crowd}:*' })
+        : stub.Subscribe({ channel: channelOf(crowd, index) })
+    await once(stream, 'data')
+    stream.on('data', onEvent).on('error', onEvent)
+    return NO_WORK
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * The operation of the memory test in which hundreds of clients do the same at once. They add no data, so the nodes
+ * must keep their entries, and must go on serving a client that is not part of the crowd.
+ */
+
+import assert from 'node:assert/strict'
+import { type ChildProcess, fork } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { say } from '../../chaos/say.ts'
+import { keysText } from '../../support/clients/encryption-keys.ts'
+import { type Crowd, type CrowdSetting, channelOf, describeCrowd, keysOf, REGION } from '../crowds/crowd.ts'
+import { MB } from '../values.ts'
+import { atOnce, type OperationContext, type Operations } from './operation.ts'
+
+const EVICTED_SHARE_MAX = 0.1
+/** A delay that is long enough for a node to sample its memory several times and evict entries. */
+const SETTLE_MS = 2000
+/** The bystander's values are too large for the allowance of a connection. */
+const BYSTANDER_BYTES = 50_000
+
+/** The crowd has no keys for encryption, and its values must keep their size. */
+const AS_THEY_ARE = { compression: false, encryption: { keys: keysText('old'), enabled: false } } as const
+
+export const CROWDS: Operations = {
+  async crowds(scene) {
+    for (const crowd of scene.plan.crowds) await runCrowd(crowd, scene)
+  },
+}
+
+async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
+  const { cluster, cache, pages, refusals, phase } = scene
+  phase('connect')
+  await using source = await cluster.connect(AS_THEY_ARE)
+  const value = randomBytes(crowd.valueBytes)
+  const entries = keysOf(crowd).map((key) => [key, value] as const)
+  await source.region(REGION).mset(entries)
+  using members = startCrowd(crowd, scene)
+  await nextMessage(members)
+  // The connections, and the backlog that watches need, take their room before the entries are counted.
+  await pages.writeShareOfLimit(1 / 2)
+  await sleep(SETTLE_MS)
+  const before = await cache.stats()
+
+  phase(describeCrowd(crowd))
+  const ended = nextMessage<{ codes: string[]; eventCount: number }>(members)
+  members.send('begin')
+  const feed = async (): Promise<void> => {
+    if (crowd.activity === 'watch' || crowd.activity === 'near-caches')
+      await source.region(REGION).mset(entries)
+    if (crowd.activity === 'one-channel' || crowd.activity === 'channels') await publish(crowd, value, scene)
+    members.send('the source has ended')
+  }
+  const [{ codes, eventCount }, waitMs] = await Promise.all([ended, standBy(ended, scene), feed()])
+  await sleep(SETTLE_MS)
+  const evictedShare = 1 - (await cache.stats()).bytes / before.bytes
+  const evicted = `${Math.round(100 * evictedShare)} % of ${Math.round(before.bytes / MB)} MB`
+  say(
+    `    evicted ${evicted}, ${eventCount} events, ${codes.length} errors, a bystander waited ${Math.round(waitMs)} ms`,
+  )
+  assert(evictedShare <= EVICTED_SHARE_MAX, `the crowd has evicted ${evicted}`)
+  // A node may disconnect the members that hold its memory without progress.
+  if (crowd.pace !== 'paused')
+    for (const code of codes) refusals.count(Object.assign(new Error(code), { code }))
+  await source.region(REGION).mdelete(keysOf(crowd))
+}
+
+function startCrowd(crowd: Crowd, { cluster, target }: OperationContext): ChildProcess & Disposable {
+  const { build, addresses, ca } = cluster
+  const setting: CrowdSetting = {
+    ...crowd,
+    build,
+    addresses,
+    ca,
+    target: cluster.addressOf(target.id),
+    nowhere: cluster.addressOf('remote'),
+  }
+  return fork(new URL('../crowds/crowd-process.ts', import.meta.url), [JSON.stringify(setting)], {
+    env: { ...process.env, RINGCACHE_DIRECT: crowd.path === 'http2' ? 'off' : 'on' },
+  })
+}
+
+function nextMessage<T>(child: ChildProcess): Promise<T> {
+  return new Promise((resolve, reject) => {
+    child.once('message', (message) => resolve(message as T))
+    child.once('exit', () => reject(new Error('the process of the crowd has ended')))
+  })
+}
+
+async function publish(
+  crowd: Crowd,
+  message: Uint8Array,
+  { cluster, refusals }: OperationContext,
+): Promise<void> {
+  await using source = await cluster.connect(AS_THEY_ARE)
+  const channelCount = crowd.activity === 'channels' ? crowd.count : 1
+  let left = channelCount * keysOf(crowd).length
+  await atOnce(Math.ceil(MB / message.length), async () => {
+    while (left-- > 0) await refusals.tolerate(source.publish(channelOf(crowd, left % channelCount), message))
+  })
+}
+
+/** Writes and reads at the crowd's primary until the crowd is done. @returns the longest time that this took */
+async function standBy(ended: Promise<unknown>, { cache, values }: OperationContext): Promise<number> {
+  const region = cache.region(REGION)
+  const key = '{crowd}-bystander'
+  let waitMsMax = 0
+  for (let revision = 1; (await Promise.race([ended, sleep(100)])) === undefined; revision++) {
+    const beganMs = performance.now()
+    await region.set(key, values.make(key, BYSTANDER_BYTES, revision))
+    assert.equal(values.check(key, await region.get(key, { read: 'linearizable' })), revision)
+    waitMsMax = Math.max(waitMsMax, performance.now() - beganMs)
+  }
+  return waitMsMax
+}

@@ -1,0 +1,102 @@
+/** Tests the invariants of the budget for connections on crowds of modelled connections. */
+
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { type ConnectionBudget, FLOOR_BYTES, STALL_MS } from '../../../src/kernel/memory/connection-budget.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import { budgetOf } from '../../support/replicas/connection-budget.ts'
+
+const KIB = 1024
+
+interface Kind {
+  readonly count: number
+  /** What a connection must take, one after the other, before it can give everything back. */
+  readonly stepsKib: readonly number[]
+  /** How long it waits for its peer after each step. The peer of a paused connection never comes back. */
+  readonly peerMs: number | 'paused'
+}
+
+function connect(kind: Kind, budget: ConnectionBudget, time: VirtualTime, onGrown: () => void) {
+  const share = budget.open('client')
+  const steps = [...kind.stepsKib]
+  const close = (end: string): void => {
+    connection.end = end
+    share.remove(connection)
+  }
+  const connection = {
+    kind,
+    heldBytes: 0,
+    awaitsPeer: false,
+    end: undefined as string | undefined,
+    cancel: () => close('cancelled'),
+    proceed(): void {
+      if (connection.end !== undefined || connection.awaitsPeer) return
+      if (steps.length === 0) close('finished')
+      if (steps.length === 0 || !share.mayGrow()) return
+      connection.heldBytes += (steps.shift() ?? 0) * KIB
+      connection.awaitsPeer = true
+      share.update()
+      onGrown()
+      if (kind.peerMs === 'paused') return
+      time.after(kind.peerMs, () => {
+        connection.awaitsPeer = false
+        connection.proceed()
+      })
+    },
+  }
+  share.add(connection)
+  return connection
+}
+
+const kinds = fc.array(
+  fc.record({
+    count: fc.integer({ min: 1, max: 150 }),
+    stepsKib: fc.array(fc.constantFrom(20, 60, 400, 1000), { minLength: 1, maxLength: 3 }),
+    peerMs: fc.constantFrom<Kind['peerMs']>(0, 5, 300, 'paused'),
+  }),
+  { minLength: 1, maxLength: 4 },
+)
+
+async function run(crowd: readonly Kind[], isReserveLow: boolean) {
+  const time = new VirtualTime()
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isReserveLow })
+  let peakBytes = 0
+  const onGrown = (): void => {
+    peakBytes = Math.max(peakBytes, budget.heldBytes)
+  }
+  const all = crowd.flatMap((kind) =>
+    Array.from({ length: kind.count }, () => connect(kind, budget, time, onGrown)),
+  )
+  for (const connection of all) connection.proceed()
+  const live = all.filter(({ kind }) => kind.peerMs !== 'paused')
+  for (let round = 0; round < 2 || (round < all.length && live.some(({ end }) => !end)); round++)
+    await time.advance(2 * STALL_MS)
+  budget.close()
+  return { all, live, peakBytes }
+}
+
+it('while memory is short, all connections with a live peer finish, and the bytes stay bounded', async () => {
+  await fc.assert(
+    fc.asyncProperty(kinds, async (crowd) => {
+      const { live, peakBytes } = await run(crowd, true)
+      expect(live.filter(({ end }) => end !== 'finished')).toEqual([])
+      // Beyond the floor, only the largest connections grow. They are another floor, and the one that crosses it.
+      expect(peakBytes).toBeLessThan(3 * FLOOR_BYTES)
+    }),
+  )
+})
+
+it('while memory is not short, nobody waits and nobody is cancelled', async () => {
+  await fc.assert(
+    fc.asyncProperty(kinds, async (crowd) => {
+      const { all, live } = await run(crowd, false)
+      expect(all.filter(({ end, heldBytes }) => end === 'cancelled' || heldBytes === 0)).toEqual([])
+      expect(live.filter(({ end }) => end !== 'finished')).toEqual([])
+    }),
+  )
+})
+
+it('a few paused connections are not cancelled, however short memory is', async () => {
+  const { all } = await run([{ count: 100, stepsKib: [60], peerMs: 'paused' }], true)
+  expect(all.filter(({ end }) => end !== undefined)).toEqual([])
+})
