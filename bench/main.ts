@@ -35,6 +35,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   snapshot: () => import('./snapshot.ts'),
   stores: () => import('./stores.ts'),
   tags: () => import('./tags.ts'),
+  update: () => import('./update.ts'),
   warming: () => import('./warming.ts'),
 }
 

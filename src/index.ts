@@ -61,6 +61,7 @@ export type {
   RemoveOldVersionsOptions,
   SubscribeOptions,
   TryLockOptions,
+  UpdateOptions,
   WatchOptions,
   WithLockOptions,
 } from './client/options/methods.ts'
@@ -79,6 +80,7 @@ export type { Scan } from './client/searches/scan.ts'
 export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'
 export type { StoreOptions } from './client/stores/store-options.ts'
 export type { OldVersions } from './client/sweeps/old-versions.ts'
+export type { UpdateContext } from './client/updates/draft.ts'
 export type { Change, KeyPattern, Watch } from './client/watches/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'

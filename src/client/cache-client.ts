@@ -81,6 +81,7 @@ import type {
   RemoveOldVersionsOptions,
   SubscribeOptions,
   TryLockOptions,
+  UpdateOptions,
   WatchOptions,
   WithLockOptions,
 } from './options/methods.ts'
@@ -95,6 +96,8 @@ import { StoredRegion } from './stores/stored-region.ts'
 import { type OldVersions, removeOldVersions } from './sweeps/old-versions.ts'
 import { reencrypt } from './sweeps/reencryption.ts'
 import { invalidateTags } from './tags/tag-invalidation.ts'
+import type { Change, UpdateContext } from './updates/draft.ts'
+import { update } from './updates/update.ts'
 import type { KeyPattern, Watch } from './watches/watch.ts'
 import { watch } from './watches/watching-calls.ts'
 
@@ -178,6 +181,34 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
       const { core, region, defaults } = this.#calls
       return setMutation(core, region, key, value, checkedOptions, defaults)
     }) as Promise<Version | SetResult<V>>
+  }
+
+  update(
+    key: string,
+    change: (value: V | undefined, context: UpdateContext) => V,
+    options?: UpdateOptions,
+  ): Promise<V>
+  update(
+    key: string,
+    change: (value: V | undefined, context: UpdateContext) => V | undefined,
+    options?: UpdateOptions,
+  ): Promise<V | undefined>
+  update<T>(
+    key: string,
+    change: (value: T | undefined, context: UpdateContext) => T,
+    options?: UpdateOptions,
+  ): Promise<T>
+  update<T>(
+    key: string,
+    change: (value: T | undefined, context: UpdateContext) => T | undefined,
+    options?: UpdateOptions,
+  ): Promise<T | undefined>
+  update(
+    key: string,
+    change: (value: never, context: UpdateContext) => unknown,
+    options?: UpdateOptions,
+  ): Promise<unknown> {
+    return update(this.#calls, key, change as Change, options, this.#storedRegion !== undefined)
   }
 
   delete(key: string, options?: DeleteOptions): Promise<boolean> {

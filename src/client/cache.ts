@@ -49,6 +49,7 @@ import type {
   RemoveOldVersionsOptions,
   SubscribeOptions,
   TryLockOptions,
+  UpdateOptions,
   WatchOptions,
   WithLockOptions,
 } from './options/methods.ts'
@@ -58,6 +59,7 @@ import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
 import type { StoreOptions } from './stores/store-options.ts'
 import type { OldVersions } from './sweeps/old-versions.ts'
+import type { UpdateContext } from './updates/draft.ts'
 import type { KeyPattern, Watch } from './watches/watch.ts'
 
 /**
@@ -113,6 +115,31 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   set(key: string, value: V, options?: SetOptions & { readonly when?: never }): Promise<Version>
   /** Stores a value if the condition `when` holds. Otherwise the result contains the current entry. */
   set(key: string, value: V, options: SetOptions): Promise<SetResult<V>>
+  /**
+   * Replaces the value with what `change` makes of it, and returns the new value. No concurrent change is lost, whichever
+   * process makes it. `change` must be synchronous. It may run more than once, but takes effect once. Rejects with the
+   * error of `change` if that throws.
+   */
+  update(
+    key: string,
+    change: (value: V | undefined, context: UpdateContext) => V,
+    options?: UpdateOptions,
+  ): Promise<V>
+  update(
+    key: string,
+    change: (value: V | undefined, context: UpdateContext) => V | undefined,
+    options?: UpdateOptions,
+  ): Promise<V | undefined>
+  update<T>(
+    key: string,
+    change: (value: T | undefined, context: UpdateContext) => T,
+    options?: UpdateOptions,
+  ): Promise<T>
+  update<T>(
+    key: string,
+    change: (value: T | undefined, context: UpdateContext) => T | undefined,
+    options?: UpdateOptions,
+  ): Promise<T | undefined>
   /** Deletes the entry and returns whether there was one. With `when`, deletes only that version. */
   delete(key: string, options?: DeleteOptions): Promise<boolean>
   /**

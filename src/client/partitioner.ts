@@ -24,6 +24,7 @@ type SingleKeyMethod =
   | 'ttl'
   | 'getOrSet'
   | 'set'
+  | 'update'
   | 'delete'
   | 'expire'
   | 'touch'

@@ -44,6 +44,7 @@ import { SearchRequests } from './tags/search-requests.ts'
 import { Searches } from './tags/searches.ts'
 import { TagInvalidator, type TagInvalidatorParts } from './tags/tag-invalidator.ts'
 import { TagSweeps } from './tags/tag-sweeps.ts'
+import { Turns } from './updates/turns.ts'
 import { Watches } from './watches/watches.ts'
 
 export type FullDataPlane = DataPlane<Features>
@@ -77,6 +78,7 @@ export class Features implements PlanePorts, EntryObserver, RoleObserver, Featur
   readonly sites: SiteRequests
   readonly messages: MessageHub
   readonly watches: Watches
+  readonly turns: Turns
   readonly #parts: TagInvalidatorParts
   readonly #fills: Fills
   readonly #pendingWrites: PendingWrites
@@ -136,10 +138,15 @@ export class Features implements PlanePorts, EntryObserver, RoleObserver, Featur
       replicas: dispatcher.replicas,
       connections: ports.connections,
     })
+    this.turns = new Turns({ ...parts, primaryOf: (op, body) => dispatcher.primaryForWrite(op, body) })
     this.watches = new Watches({ ...parts, primaryOf, connections: ports.connections })
   }
 
   // The following methods decide writes.
+
+  admitsUpdate({ replica, op, body }: Write): boolean {
+    return this.turns.admits(replica, op, body)
+  }
 
   decideKeyWrite(
     write: Write,
@@ -311,11 +318,13 @@ export class Features implements PlanePorts, EntryObserver, RoleObserver, Featur
    * so the requests would wait in vain.
    */
   endWaits(): void {
-    for (const part of [this.locks, this.fillLeases, this.watches, this.messages, this.sites]) part.endWaits()
+    for (const part of [this.locks, this.fillLeases, this.turns, this.watches, this.messages, this.sites])
+      part.endWaits()
   }
 
   close(): void {
-    for (const part of [this.messages.handover, this.watches, this.sites, ...this.#queues]) part.close()
+    for (const part of [this.messages.handover, this.turns, this.watches, this.sites, ...this.#queues])
+      part.close()
     for (const part of [this.fillLeases, this.locks, this.near.unacknowledged, this.#parts.tagSweeps])
       part.close()
   }

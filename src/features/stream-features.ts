@@ -87,6 +87,9 @@ export class StreamFeatures implements StreamPorts {
       case 'lock':
         features.lockRequests.execute(context)
         return
+      case 'turn':
+        features.turns.execute(context)
+        return
       case 'pending':
         features.pending.execute(context)
         return

@@ -26,8 +26,10 @@ import {
   readBefore,
   readOperation,
   readRecord,
+  readUpdate,
   TICKET,
   TIMED,
+  UPDATE,
 } from '../wire/operations.ts'
 
 interface QueuedFrame {
@@ -203,15 +205,17 @@ export class RequestQueue {
     op.beforeStamp = -1
     op.beforeTag = undefined
     op.ticket = 0
+    op.turn = -1
     while (reader.remaining > 0) {
       const prefix = reader.bytes[reader.at] as number
-      // Optional prefixes precede the opcode. Their codes range from TICKET to TIMED.
-      if (prefix < TICKET || prefix > TIMED) return
+      // Optional prefixes precede the opcode. Their codes range from UPDATE to TIMED.
+      if (prefix < UPDATE || prefix > TIMED) return
       reader.skip(1)
       if (prefix === FOLLOWS) this.followedDistances.push(reader.varint())
       else if (prefix === RECORD) readRecord(reader, op)
       else if (prefix === BEFORE) readBefore(reader, op)
       else if (prefix === TICKET) op.ticket = reader.varint()
+      else if (prefix === UPDATE) readUpdate(reader, op)
       else this.isTimed = true
     }
   }

@@ -23,6 +23,7 @@ export type OperationKind =
   | 'unsubscribe'
   | 'watch'
   | 'lock'
+  | 'turn'
   | 'pending'
   | 'sites'
   | 'none'
@@ -161,6 +162,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   publish: row('publish', { ...CHANNEL, needs: ['write'], result: 'count' }),
   subscribe: row('subscribe', CHANNEL),
   unsubscribe: row('unsubscribe', { ...CHANNEL, subject: 'nothing', needs: [] }),
+  turn: row('turn', { ...LENT, since: 13, needs: ['read', 'write'], result: 'count' }),
   watch: row('watch', { ...SEARCH, since: 4 }),
   lock: row('lock', { ...LOCK, result: 'grant' }),
   unlock: row('lock', LOCK),

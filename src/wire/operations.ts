@@ -5,6 +5,7 @@
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*
  * operation := prefix* opcode:u8 flags:u8 [timeoutMs:varint] body
  * prefix := TIMED | FOLLOWS distance:varint | RECORD counter:varint [session] | BEFORE mark:varint tag:text | TICKET token:varint
+ *   | UPDATE turn:varint keeps:u8
  * ```
  * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). A client also numbers the writes of its
  * session, and reports with `firstIncomplete` that it has finished all writes with a lower number.
@@ -127,6 +128,8 @@ export const Opcode = {
   amendUploaded: 0x44,
   /** Marks a pending database write as finished, and caches the row as the database has stored it. */
   settleRow: 0x45,
+  /** Waits until it is the client's turn to update a key, or gives that turn up (features/updates/turns.ts). */
+  turn: 0x46,
   /** An operation that was cancelled before it was sent. No result is returned. */
   none: 0x7f,
 } as const
@@ -161,6 +164,26 @@ export const BEFORE = 0x7b
 export const TICKET = 0x7a
 /** The protocol version that introduced the prefixes RECORD, BEFORE and TICKET, and the related fields of results. */
 export const RECORD_VERSION = 10
+
+/**
+ * An operation prefix that marks a conditional FILL or DELETE as the write of an `update`. It carries the token of the
+ * client's turn or 0, and says what the entry keeps.
+ */
+export const UPDATE = 0x79
+export const UPDATE_VERSION = 13
+/** What the new value of an update takes over from the entry. Its write stamp dates it for invalidations of tags. */
+export const Keeps = { expiry: 1, grace: 2, stamp: 4 } as const
+
+export function writeUpdate(w: ByteWriter, turn: number, keeps: number): void {
+  w.uint8(UPDATE)
+  w.varint(turn)
+  w.uint8(keeps)
+}
+
+export function readUpdate(r: ByteReader, op: Operation): void {
+  op.turn = r.varint()
+  op.keeps = r.uint8()
+}
 
 /**
  * A special invalidation number for the prefix BEFORE, higher than any real number. A DELETE with this number removes
@@ -418,6 +441,9 @@ export class Operation {
    * The ticket number that the node gave to an earlier attempt of this FETCH (prefix TICKET), or 0 if there is none.
    */
   ticket = 0
+  /** The token in the prefix UPDATE, or −1 without that prefix. `keeps` counts only with the prefix. */
+  turn = -1
+  keeps = 0
   opcode = 0
   flags = 0
   /** The operation's timeout in milliseconds, or 0 to use the stream's default. */
@@ -486,6 +512,7 @@ export class Operation {
    * - In FETCH, it is the longest time that loading may take.
    * - In LEASE, the value 0 ends the lease.
    * - In WATCH, it is how long to wait for a change.
+   * - In TURN, it is the length of the turn, and `windowMs` is how long to wait for it.
    * - In LOCK, it is how long to wait for the lock.
    * - In PENDING, it is the minimum age of the records to list.
    */
@@ -839,6 +866,12 @@ export function readOperation(r: ByteReader, op: Operation): void {
     case Opcode.extendLock:
       readTarget(r, op)
       readLock(r, op)
+      return
+    case Opcode.turn:
+      readTarget(r, op)
+      op.token = r.varint()
+      op.leaseMs = r.varint()
+      op.windowMs = r.varint()
       return
     case Opcode.locks:
       op.regionId = r.varint()

@@ -110,6 +110,7 @@ const PARTITIONED: Calls = {
   ...BATCHED,
   ...callsWithArgument('k', 'getEntry', 'ttl', 'lock', 'tryLock'),
   getOrSet: [['k', () => 1]],
+  update: [['k', () => 1]],
   decrement: [['n', 1]],
   withLock: [['k', () => 1]],
   mget: [[['k']]],

@@ -30,8 +30,10 @@ export const RELEASES = {
   atLevel9: '5583ecd',
   /** Version 1.2.0, which has no relays. */
   withoutRelays: '48d30dd',
-  /** Version 1.3.0, from which users upgrade. */
-  last: 'e61a21c',
+  /** Version 1.3.0, which has no large messages. */
+  withoutLargeMessages: 'e61a21c',
+  /** Version 1.4.0, from which users upgrade. */
+  last: '50722d2',
 } as const
 
 export type Release = (typeof RELEASES)[keyof typeof RELEASES]

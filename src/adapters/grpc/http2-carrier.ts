@@ -26,6 +26,9 @@ export class Http2Carrier implements Carrier {
     this.#checkDrained()
   }
   #events: CarrierEvents | undefined
+  /** What waits until the stream has written its present portion. An entry without bytes ends the stream. */
+  readonly #waiting: { bytes: Uint8Array | undefined; readonly done: (() => void) | undefined }[] = []
+  #waitingBytes = 0
 
   /**
    * @param isAlone returns whether this stream is the only stream that its connection has ever had
@@ -38,7 +41,7 @@ export class Http2Carrier implements Carrier {
   }
 
   get queuedBytes(): number {
-    return this.#stream.destroyed ? 0 : this.#stream.writableLength
+    return this.#stream.destroyed ? 0 : this.#stream.writableLength + this.#waitingBytes
   }
 
   get heldBytes(): number {
@@ -61,12 +64,15 @@ export class Http2Carrier implements Carrier {
     stream.on('end', () => events.ended())
     // Ignore the error here, because the `close` event follows and reports it.
     stream.on('error', () => {})
-    stream.on('close', () => events.closed())
+    stream.on('close', () => {
+      for (const { done } of this.#waiting.splice(0)) done?.()
+      events.closed()
+    })
   }
 
   send(message: Uint8Array): void {
     this.pings?.sent()
-    if (this.#stream.writable) this.#stream.write(this.#writer.frame(message), this.#written)
+    if (this.#stream.writable) this.#write(this.#writer.frame(message), this.#written)
   }
 
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
@@ -78,14 +84,14 @@ export class Http2Carrier implements Carrier {
     const bytes = parts.reduce((sum, part) => sum + part.length, 0)
     this.pings?.sent()
     stream.cork()
-    stream.write(this.#writer.frame(head, bytes), this.#written)
+    this.#write(this.#writer.frame(head, bytes), this.#written)
     // Called when the socket has taken the last part, or when the stream is destroyed.
     const done = (): void => {
       sent()
       this.#checkDrained()
     }
     for (const [index, part] of parts.entries())
-      stream.write(part, index === parts.length - 1 ? done : undefined)
+      this.#write(part, index === parts.length - 1 ? done : undefined)
     stream.uncork()
   }
 
@@ -105,11 +111,45 @@ export class Http2Carrier implements Carrier {
   }
 
   end(): void {
-    this.#stream.end()
+    if (this.#waiting.length === 0) this.#stream.end()
+    else this.#waiting.push({ bytes: undefined, done: undefined })
   }
 
   abort(): void {
     if (!this.#stream.destroyed) this.#stream.close(CANCEL)
+  }
+
+  /** The most bytes that the stream is given at a time. */
+  protected get portionBytes(): number {
+    return Number.POSITIVE_INFINITY
+  }
+
+  #write(bytes: Uint8Array, done: (() => void) | undefined): void {
+    if (this.#waiting.length === 0 && this.#stream.writableLength + bytes.length <= this.portionBytes)
+      this.#stream.write(bytes, done ?? this.#writeWaiting)
+    else {
+      this.#waiting.push({ bytes, done })
+      this.#waitingBytes += bytes.length
+      this.#writeWaiting()
+    }
+  }
+
+  readonly #writeWaiting = (): void => {
+    const stream = this.#stream
+    for (let next = this.#waiting[0]; next !== undefined && stream.writable; next = this.#waiting[0]) {
+      const { bytes, done } = next
+      const count = Math.min(bytes?.length ?? 0, this.portionBytes - stream.writableLength)
+      if (bytes !== undefined && count < bytes.length) {
+        if (count <= 0) return
+        next.bytes = bytes.subarray(count)
+        stream.write(bytes.subarray(0, count), this.#writeWaiting)
+      } else {
+        this.#waiting.shift()
+        if (bytes === undefined) stream.end()
+        else stream.write(bytes, done ?? this.#writeWaiting)
+      }
+      this.#waitingBytes -= bytes === undefined ? 0 : count
+    }
   }
 
   /**
@@ -117,6 +157,7 @@ export class Http2Carrier implements Carrier {
    * after the queue has exceeded the high-water mark.
    */
   #checkDrained(): void {
-    if (!this.#stream.destroyed && this.#stream.writableLength === 0) this.#events?.drained()
+    this.#writeWaiting()
+    if (!this.#stream.destroyed && this.queuedBytes === 0) this.#events?.drained()
   }
 }

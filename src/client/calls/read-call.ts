@@ -32,7 +32,7 @@ const METHOD_NAMES: Readonly<Record<ReadOpcode, string>> = {
 
 /** Receives the value of a read, from the operations stream or the bulk stream. */
 export interface ValueReceiver {
-  receive(slot: number, value: unknown): void
+  receive(slot: number, value: unknown, head?: EntryHead): void
   reject(slot: number, error: CacheError): void
   isSettled(slot: number): boolean
   leaveOrder?(slot: number, outcome: unknown): void
@@ -366,7 +366,7 @@ function decodeAndDeliver(
     handleDecodeError(receiver, slot, services, region, key, head, error)
     return
   }
-  receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs()))
+  receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs()), head)
 }
 
 /** Handles a decoding error: waits for a missing encryption key, reports a schema mismatch, or rejects the read. */

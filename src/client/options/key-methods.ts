@@ -7,6 +7,7 @@ import { type Method, OPTIONS_BY_METHOD } from './methods.ts'
 /** The methods that are not named after the operation that they send. */
 const OPCODE_BY_ALIAS = {
   getOrSet: Opcode.fetch,
+  update: Opcode.fill,
   decrement: Opcode.increment,
   tryLock: Opcode.lock,
   withLock: Opcode.lock,

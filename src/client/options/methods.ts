@@ -38,6 +38,14 @@ export interface RateLimitOptions extends WriteOptions {
   readonly whenUnavailable?: 'allow' | 'deny' | 'throw'
 }
 
+export interface UpdateOptions extends Omit<SetOptions, 'when'> {
+  /**
+   * A new time to live, counted from now. By default an existing entry keeps its expiry, and a new one gets the client's
+   * `ttl`, else the region's. `grace`, `tags` and `accessControl` are kept in the same way unless they are given.
+   */
+  readonly ttl?: Duration | undefined
+}
+
 export interface InvalidateTagsOptions extends CallOptions {
   /**
    * `'delete'` (default): the entries are gone. `'stale'`: they stay available for their grace period, to callers that
@@ -140,6 +148,7 @@ type StrictMethod =
   | 'invalidate'
   | 'invalidateTags'
   | 'set'
+  | 'update'
   | 'mset'
   | 'an entry of mset'
   | 'delete'
@@ -222,6 +231,7 @@ export const STRICT_METHOD_OPTIONS: Readonly<Record<StrictMethod, ReadonlySet<st
   invalidate: new Set(),
   invalidateTags: optionNamesOf<InvalidateTagsOptions>()([...CALL, 'mode', 'expireAfter']),
   set: SET,
+  update: optionNamesOf<UpdateOptions>()([...WRITE, ...ENTRY]),
   mset: SET,
   'an entry of mset': optionNamesOf<Omit<SetOptions, keyof CallOptions>>()([
     'durability',

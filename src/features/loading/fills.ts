@@ -8,6 +8,7 @@ import type { PrimaryParts } from '../../replication/primary/primary.ts'
 import { findPendingRecord } from '../../replication/state/regions/hidden-regions.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { Codec, Opcode, tagViews } from '../../wire/operations.ts'
+import { withKeptFields } from '../updates/kept-fields.ts'
 import type { FillLeases } from './fill-leases.ts'
 
 export class Fills {
@@ -30,7 +31,7 @@ export class Fills {
     if (op.token > 0 && !this.#mayFill(write, hash)) decider.answerAbsent(replica, outcome)
     else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none)
       this.#deleteAfterEmptyLoad(write)
-    else if (decider.checkCondition(write, freshEntry)) this.#store(write, hash)
+    else if (decider.checkCondition(write, freshEntry)) this.#store(write, hash, freshEntry)
   }
 
   /**
@@ -46,14 +47,15 @@ export class Fills {
     )
   }
 
-  #store(write: Write, hash: number): void {
+  #store(write: Write, hash: number, freshEntry: EntryIndex | undefined): void {
     const { replica, region, op, nowMs } = write
-    const { decider, topology } = this.#parts
+    const { decider, engine, topology } = this.#parts
     // Until all nodes support grace periods, entries get none and end with their time to live.
     const hasGrace = topology.current === undefined || isSupported(topology.current, 'grace')
     const fields = decider.keys.fieldsOfSet(write, undefined, hasGrace ? op.graceMs : 0)
     if (op.token <= 0) {
-      decider.logSet(write, fields, 'set')
+      const isUpdate = op.turn >= 0 && freshEntry !== undefined
+      decider.logSet(write, isUpdate ? withKeptFields(engine, freshEntry, op.keeps, fields) : fields, 'set')
       return
     }
     const load = this.#leases.loadStart(replica.partition, hash, op.token)

@@ -19,6 +19,8 @@ export interface GuardDecision {
 }
 
 export interface FeatureWrites {
+  /** Whether the write of an `update` may be tried now. If not, its condition counts as failed. */
+  admitsUpdate(write: Write): boolean
   /**
    * Decides and logs a write of one key that is no plain write.
    * @param storedEntry the key's entry in any state, or NO_ENTRY. `freshEntry` is the same entry if it is fresh

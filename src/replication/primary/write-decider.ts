@@ -140,8 +140,10 @@ export class WriteDecider {
   }
 
   /** Returns whether the write's condition holds for the fresh entry. If not, it answers with that entry. */
-  checkCondition({ replica, op, outcome }: Write, entry: EntryIndex | undefined): boolean {
-    if (conditionHolds(this.#parts.engine, op, entry)) return true
+  checkCondition(write: Write, entry: EntryIndex | undefined): boolean {
+    const { replica, op, outcome } = write
+    const isAdmitted = op.turn < 0 || this.#parts.features.writes.admitsUpdate(write)
+    if (isAdmitted && conditionHolds(this.#parts.engine, op, entry)) return true
     const w = this.#scratch
     w.clear()
     writeCurrentEntry(this.#parts.engine, entry, w, op.clientVersion)

@@ -23,6 +23,7 @@ it
     RELEASES.atLevel8,
     RELEASES.atLevel9,
     RELEASES.withoutRelays,
+    RELEASES.withoutLargeMessages,
     RELEASES.last,
   ])(
   'an upgrade from %s loses no data, serves the clients of both releases, and leaves all replicas equal',

@@ -57,12 +57,12 @@ function sizesOf(activity: Crowd['activity'], path: Crowd['path']): number[] {
 }
 
 /**
- * A node has to keep its entries beside one busy connection for each 512 KB of its limit (docs/reference/limits.md). A
+ * A node has to keep its entries beside one busy connection for each megabyte of its limit (docs/reference/limits.md). A
  * client counts for more if it is relayed, or if its connection has the buffers of TLS, node:http2 or grpc-js.
  */
 function countMax(path: Crowd['path'], limitBytes: number, hasTls: boolean): number {
   const weight = { direct: 1, relayed: 3, http2: 4, plain: 4 }[path] * (hasTls ? 2 : 1)
-  return Math.floor(Math.min(COUNT_MAX, limitBytes / (512 * 1024) / weight))
+  return Math.floor(Math.min(COUNT_MAX, limitBytes / MB / weight))
 }
 
 export function describeCrowd({ activity, pace, path, count, valueBytes }: Crowd): string {

@@ -1,6 +1,6 @@
 /**
  * Simulates an application that uses operations which both change an entry and return data: `getAndDelete`,
- * `getAndTouch`, `count` and `rateLimit`. Each operation must take effect exactly once despite faults. To check this,
+ * `getAndTouch`, `count`, `rateLimit` and `update`. Each operation must take effect exactly once despite faults. To check this,
  * the operations are recorded in the history as plain deletes, reads and increments.
  *
  * If a rate limit refuses an atomic group, the refusal must be counted once, and the rest of the group must have no
@@ -14,6 +14,7 @@ import { type RecordingPorts, recordCall } from './recorded-call.ts'
 
 const REGISTERS: readonly string[] = ['taken-0', 'taken-1']
 const COUNTER = 'counted'
+const UPDATED = 'updated'
 const LIMIT = 'limited'
 /**
  * The key of a rate limit that lets one call pass and refuses all later calls. It is in the same partition as `LIMIT`.
@@ -45,7 +46,9 @@ export class PrimitivesApplication {
     const { cache, random, fresh } = this.#ports
     const key = REGISTERS[integerBetween(random, 0, REGISTERS.length - 1)] as string
     const dice = uniform(random)
-    if (dice < 0.25) {
+    if (uniform(random) < 0.3) {
+      await this.#update(key, dice)
+    } else if (dice < 0.25) {
       const value = fresh()
       await this.#call(key, 'set', { value }, async () => {
         await cache.set(key, value)
@@ -73,6 +76,27 @@ export class PrimitivesApplication {
         value: LIMIT_MAX - (await cache.rateLimit(LIMIT, options)).remaining,
       }))
     }
+  }
+
+  /** Deletes a register, or counts with up to three updates at once, which then share their requests. */
+  async #update(register: string, dice: number): Promise<void> {
+    const { cache } = this.#ports
+    if (dice < 0.2) {
+      let value: number | undefined
+      await this.#call(register, 'delete', {}, async () => {
+        await cache.update<number>(register, (current, context) => {
+          value = current
+          return context.delete()
+        })
+        return value === undefined ? { existed: false } : { existed: true, value }
+      })
+      return
+    }
+    const add = (by: number): Promise<void> =>
+      this.#call(UPDATED, 'increment', { by }, async () => ({
+        value: await cache.update<number>(UPDATED, (count = 0) => count + by),
+      }))
+    await Promise.all((dice < 0.8 ? [1] : [1, 2, 3]).map(add))
   }
 
   /**

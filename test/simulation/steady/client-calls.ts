@@ -152,6 +152,9 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
   expire: each('expire', CHANGE, { '': TTL, 'at once': 1 } as const, (c, ttl) => c.cache.expire(c.key, ttl)),
   touch: [call('touch', CHANGE, (c) => c.cache.touch(c.key))],
   getAndDelete: [call('getAndDelete', CHANGE, (c) => c.cache.getAndDelete(c.key))],
+  update: each('update', { ...STORE, store: 'refused' }, SET_OPTIONS, (c, options) =>
+    c.cache.update(c.key, () => c.value, options),
+  ),
   getAndTouch: [call('getAndTouch', CHANGE, (c) => c.cache.getAndTouch(c.key, { ttl: TTL }))],
 
   increment: [

@@ -72,6 +72,7 @@ const VALID_ARGUMENTS: Record<string, readonly unknown[]> = {
   touch: [KEY, {}],
   getAndDelete: [KEY, {}],
   getAndTouch: [KEY, TTL],
+  update: [KEY, () => 'updated', TTL],
   increment: [COUNTER, 2, {}],
   decrement: [COUNTER, 2, {}],
   count: [COUNTER, 2, TTL],

@@ -244,6 +244,12 @@ export class RequestMaker {
         w.varint(this.#id())
         w.text(['', 'k1', '{tag}'][integerBetween(random, 0, 2)] as string)
         return
+      case Opcode.turn:
+        writeOperationStart(w, opcode, 0, timeoutMs)
+        this.#target()
+        // The token of a turn that is given up, the length of the turn, and the time to wait.
+        for (const max of [1, 100, 100]) w.varint(integerBetween(random, 0, max))
+        return
       case Opcode.publish:
         writeOperationStart(w, opcode, 0, timeoutMs)
         this.#target()

@@ -42,6 +42,7 @@ import {
 } from './storage-samples.ts'
 import { storeSamples, tableSamples } from './store-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
+import { updateSamples } from './update-samples.ts'
 import { valueSamples } from './value-samples.ts'
 import { watchSamples } from './watch-samples.ts'
 import { wireSamples } from './wire-samples.ts'
@@ -64,6 +65,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'values.txt': valueSamples,
   'encryption.txt': encryptionSamples,
   'rewrites.txt': rewriteSamples,
+  'updates.txt': updateSamples,
   'searches.txt': searchSamples,
   'stores.txt': storeSamples,
   'tables.txt': tableSamples,
@@ -122,6 +124,7 @@ describe('the golden files', () => {
     ...bodies('primitives.txt'),
     ...bodies('locks.txt'),
     ...bodies('rewrites.txt'),
+    ...bodies('updates.txt'),
     ...bodies('searches.txt'),
     ...bodies('stores.txt'),
     ...bodies('tables.txt'),

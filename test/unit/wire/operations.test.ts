@@ -88,7 +88,7 @@ const CONDITIONAL: readonly Opcode[] = [
   Opcode.getAndTouch,
   Opcode.count,
 ]
-const WITHOUT_FLAGS: readonly Opcode[] = [Opcode.scan, Opcode.stats, Opcode.none, Opcode.lease]
+const WITHOUT_FLAGS: readonly Opcode[] = [Opcode.scan, Opcode.stats, Opcode.none, Opcode.lease, Opcode.turn]
 
 /**
  * Describes an operation with a special body layout: how to write the body, and which fields to compare after reading
@@ -380,9 +380,10 @@ function write(w: ByteWriter, sample: Sample): void {
     return
   }
   writeTarget(w, sample.regionId, sample.partitionEpoch, sample.key, 0, sample.key.length)
-  if (opcode === Opcode.lease) {
+  if (opcode === Opcode.lease || opcode === Opcode.turn) {
     w.varint(sample.token)
     w.varint(sample.leaseMs)
+    if (opcode === Opcode.turn) w.varint(sample.graceMs)
     return
   }
   if (READS.includes(opcode)) {
@@ -464,7 +465,8 @@ function expectSame(op: Operation, sample: Sample, body: Uint8Array): void {
     return
   }
   expect(slice(op.keyStart, op.keyEnd)).toEqual(sample.key)
-  if (opcode === Opcode.lease) {
+  if (opcode === Opcode.turn) expect(op.windowMs).toBe(sample.graceMs)
+  if (opcode === Opcode.lease || opcode === Opcode.turn) {
     expect([op.token, op.leaseMs]).toEqual([sample.token, sample.leaseMs])
     return
   }

@@ -14,6 +14,7 @@ import type { Socket } from 'node:net'
 import { discardBuffer } from '../../../kernel/memory/free-buffer.ts'
 import { IS_NODE } from '../../system/runtime.ts'
 import { MessageWriter, PREFIX_BYTES, writeMessage } from '../message-framing.ts'
+import { tlsPortionBytes, tlsWriters } from '../tls-portions.ts'
 import { violation } from './frame-parser.ts'
 import { FRAME_BYTES_MAX, HEADER_BYTES, INITIAL_WINDOW_BYTES, STREAM, Type, writeHeader } from './frames.ts'
 import { INCREMENT_BYTES_MIN } from './inflow.ts'
@@ -24,16 +25,7 @@ const SMALL_SHARED_BYTES = 16 * 1024
 const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
-/**
- * Limits the size of writes to accepted TLS sockets, because a TLS socket permanently keeps buffers as large as its
- * largest write. Each socket gets an equal share of this many bytes, and a response that exceeds the share is split
- * into several writes.
- */
-const TLS_SHARED_BYTES = 4 * 1024 * 1024
-const TLS_PORTION_BYTES_MIN = 32 * 1024
-
 const shared: [small?: ArrayBuffer | undefined, large?: ArrayBuffer | undefined] = []
-const acceptedTlsFlows = new Set<Outflow>()
 
 interface Piece {
   bytes: Uint8Array
@@ -74,7 +66,7 @@ export class Outflow {
     this.#drained = drained
     this.#writesAtOnce = IS_NODE && !('encrypted' in socket)
     this.#writesPortions = isAccepted && 'encrypted' in socket
-    if (this.#writesPortions) acceptedTlsFlows.add(this)
+    if (this.#writesPortions) tlsWriters.add(this)
   }
 
   get queuedBytes(): number {
@@ -151,15 +143,14 @@ export class Outflow {
 
   /** Discards the queued data and runs its callbacks, after the socket has been destroyed. */
   drop(): void {
-    acceptedTlsFlows.delete(this)
+    tlsWriters.delete(this)
     this.#end = undefined
     for (const { done } of this.#waiting.splice(0)) done?.()
   }
 
   get #sendableBytes(): number {
     if (!this.#writesPortions) return this.#windowBytes
-    const portionBytes = Math.max(TLS_PORTION_BYTES_MIN, Math.floor(TLS_SHARED_BYTES / acceptedTlsFlows.size))
-    return Math.min(this.#windowBytes, portionBytes - this.#socket.writableLength)
+    return Math.min(this.#windowBytes, tlsPortionBytes() - this.#socket.writableLength)
   }
 
   #sendShared(message: Uint8Array, length: number): void {

@@ -7,6 +7,7 @@ import type { ConnectionShare } from '../../../kernel/memory/connection-budget.t
 import type { AcceptedCarrier } from '../carrier.ts'
 import { Http2Carrier } from '../http2-carrier.ts'
 import { Status } from '../status.ts'
+import { tlsPortionBytes, tlsWriters } from '../tls-portions.ts'
 import type { SharedWindows } from './shared-windows.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
@@ -33,9 +34,17 @@ export class AcceptedHttp2 extends Http2Carrier implements AcceptedCarrier {
     super(stream, isAlone, knowsPings ? PONG_AFTER_MS : undefined)
     this.#stream = stream
     this.#windows = windows
+    if (stream.session?.encrypted === true) {
+      tlsWriters.add(this)
+      stream.once('close', () => tlsWriters.delete(this))
+    }
     // The headers tell the peer that the stream is accepted.
     stream.respond(RESPONSE_HEADERS, { waitForTrailers: true })
     stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': String(Status.OK) }))
+  }
+
+  protected override get portionBytes(): number {
+    return tlsWriters.has(this) ? tlsPortionBytes() : super.portionBytes
   }
 
   widen(windowBytes: number): void {

@@ -84,6 +84,7 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
   touch: [['refused', (users) => users.touch('a')]],
   getAndDelete: [['refused', (users) => users.getAndDelete('a')]],
   getAndTouch: [['refused', (users) => users.getAndTouch('a')]],
+  update: [['refused', (users) => users.update('a', (_, context) => context.delete())]],
   increment: [['refused', (users) => users.increment('a')]],
   decrement: [['refused', (users) => users.decrement('a')]],
   count: [['refused', (users) => users.count('a')]],

@@ -1,0 +1,261 @@
+/**
+ * The requests of a group of updates: the read, the conditional write, and the wait for a turn. They share one deadline,
+ * and one place in the order of the calls on their key.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { roleTag } from '../../kernel/role-tags.ts'
+import { Flag, Keeps, Opcode, ReadCode, UPDATE_VERSION, writeUpdate } from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import type { CallServices, Deadline } from '../calls/call.ts'
+import { DescribedCall } from '../calls/described-call.ts'
+import {
+  encodeTags,
+  listOfTags,
+  type Mutation,
+  type WriteDefaults,
+  type WriteOutcome,
+} from '../calls/mutation.ts'
+import { expectStatus, ReadCall } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { readFailedCondition } from '../calls/shown-entry.ts'
+import { WriteCall } from '../calls/write-call.ts'
+import { type RawValue, rawCodec } from '../codecs/raw-value.ts'
+import { type Entry, type EntryHead, readVersion } from '../operations/entry.ts'
+import { SetMutation } from '../operations/set.ts'
+import type { WriteOptions } from '../options/client-options.ts'
+import type { CallOrder } from '../order/call-order.ts'
+import type { PendingOperation } from '../order/pending-operation.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
+import type { Draft, Original } from './draft.ts'
+
+/** A turn lasts twice as long as the attempt that has failed, and this much more for a pause of the process. */
+const TURN_MARGIN_MS = 20
+
+export class UpdateSteps {
+  readonly #calls: RegionCalls
+  readonly #key: string
+  readonly #deadline: Deadline
+  /** The services of the client, with a codec that leaves values as they are stored. */
+  readonly #services: CallServices
+  /** The entry that a later invalidation of this client has to look for. */
+  readonly #entry: StoredEntry & { readonly tags: string[] }
+  #place: PendingOperation | undefined
+  #attemptBeganMs = 0
+  #conflictCount = 0
+  /** The token of the turn that the group holds, or 0. */
+  #turn = 0
+
+  constructor(calls: RegionCalls, key: string, deadline: Deadline) {
+    const { core, region } = calls
+    const { router, clock, signals } = core
+    this.#calls = calls
+    this.#key = key
+    this.#deadline = deadline
+    this.#services = {
+      router,
+      clock,
+      signals,
+      values: core.features.get(rawCodec),
+      wallMs: () => core.wallMs(),
+    }
+    this.#entry = { region, key, tags: [] }
+  }
+
+  /** Whether this client has made no call on the key since the group began, and no invalidation. */
+  isLastOfKey(): boolean {
+    const { core, region } = this.#calls
+    core.order.sendReserved(region, this.#key, true)
+    const place = this.#place
+    if (place === undefined || place.entry?.next !== undefined) return false
+    return place.overtakenBy === undefined && place.matchingInvalidations === undefined
+  }
+
+  /** Announces the tags that an update gives the entry. */
+  addTags(tags: string | readonly string[]): void {
+    for (const tag of listOfTags(tags)) if (!this.#entry.tags.includes(tag)) this.#entry.tags.push(tag)
+  }
+
+  async read(): Promise<Original | undefined> {
+    const { core, region, readKind } = this.#calls
+    const kind = readKind === ReadCode.linearizable ? readKind : ReadCode.majority
+    const call = new UpdateRead(
+      this.#services,
+      region,
+      this.#key,
+      Opcode.getEntry,
+      kind,
+      0,
+      this.#deadline,
+      undefined,
+    )
+    call.begin(this.#entry, this.#place)
+    this.#attemptBeganMs = core.clock.exactMs()
+    const entry = this.#calls.send(call, undefined)
+    this.#place = call.pendingOf(0)
+    return (await entry) as Original | undefined
+  }
+
+  /** Stores the draft, unless nothing has changed. @returns the version that was stored, if any */
+  async write(draft: Draft, options: WriteOptions | undefined): Promise<Version | 'conflict' | undefined> {
+    const { core, region, defaults } = this.#calls
+    if (!draft.isChanged) {
+      if (this.#turn > 0) this.#requestTurn().catch(() => {})
+      return undefined
+    }
+    const mutation = new UpdateMutation(draft, this.#turn, options, defaults)
+    if (draft.value !== undefined) {
+      this.#services.values.encode(draft.value)
+      mutation.setValue(this.#services.values, core.valueBytesMax, core.copies)
+    }
+    mutation.entry = this.#entry
+    this.#turn = 0
+    const call = new WriteCall(this.#services, region, this.#key, mutation, this.#deadline, 'update', false)
+    if (this.#place !== undefined) call.continueWrite(this.#place)
+    const outcome = await this.#calls.send(call, undefined)
+    if (outcome === false) return 'conflict'
+    return outcome === true ? undefined : (outcome as Version)
+  }
+
+  /** Resolves when the group should try again. */
+  async awaitTurn(): Promise<void> {
+    const { core } = this.#calls
+    const attemptMs = core.clock.exactMs() - this.#attemptBeganMs
+    this.#conflictCount++
+    try {
+      this.#turn = await this.#requestTurn(Math.ceil(2 * attemptMs + TURN_MARGIN_MS))
+    } catch (error) {
+      if (!(error instanceof CacheError)) throw error
+      if (error.code === 'TIMEOUT') throw this.#tooBusy(error)
+      if (error.code !== 'UNSUPPORTED') throw error
+      // A node of an earlier release has no turns, so the competitors spread their attempts instead.
+      const delayMs = (core.ports.random.uint32() / 2 ** 32) * attemptMs * Math.min(this.#conflictCount, 8)
+      await new Promise<void>((resolve) => core.ports.scheduler.after(delayMs, resolve))
+    }
+    if (core.clock.nowMs() >= this.#deadline.deadlineMs) throw this.#tooBusy()
+  }
+
+  /** Lets the later calls on the key go on. */
+  leaveOrder(outcome: unknown): void {
+    this.#place?.end(outcome)
+  }
+
+  /** Asks for a turn of this length, or gives up the turn that the group holds. */
+  #requestTurn(turnMs = 0): Promise<number> {
+    const { core, region } = this.#calls
+    const call = new DescribedCall(this.#deadline, {
+      operation: 'update',
+      key: this.#key,
+      opcode: Opcode.turn,
+      region,
+      at: this.#key,
+      write: (w) => {
+        w.varint(this.#turn)
+        w.varint(turnMs)
+        w.varint(Math.max(0, Math.ceil(this.#deadline.deadlineMs - core.clock.nowMs())))
+      },
+      read: (r) => r.varint(),
+    })
+    return this.#calls.send(call, undefined)
+  }
+
+  #tooBusy(cause?: CacheError): CacheError {
+    return new CacheError(
+      'TIMEOUT',
+      `other writes kept changing the key, and the update has lost ${this.#conflictCount} times: raise timeout, spread the value over several keys, or change the key only with update`,
+      { cause },
+    )
+  }
+}
+
+/** Reads the entry. It takes the place of a write in the order of the calls, and leaves that place to the next step. */
+class UpdateRead extends ReadCall {
+  #entry: StoredEntry | undefined
+
+  begin(entry: StoredEntry, place: PendingOperation | undefined): void {
+    this.#entry = entry
+    this.pending = place
+    if (place !== undefined) place.call = this
+  }
+
+  override enqueue(order: CallOrder): void {
+    this.pending ??= order.enterWrite(this, 0, this.region, this.keyOf(), 0)
+    this.pending.hasSteps = true
+  }
+
+  entriesOf(): StoredEntry[] {
+    return this.#entry === undefined ? [] : [this.#entry]
+  }
+
+  /** A node in this process must not answer at once, because earlier calls may be waiting. */
+  override describe(): boolean {
+    return false
+  }
+
+  override leaveOrder(): void {}
+
+  override receive(_slot: number, entry: unknown, head?: EntryHead): void {
+    const { staleAtMs = 0, expiresAtMs = 0 } = head?.meta ?? {}
+    this.resolve(entry && { ...(entry as Entry<RawValue>), graceMs: staleAtMs && expiresAtMs - staleAtMs })
+  }
+}
+
+/** Stores or deletes the entry if it is still the original. It resolves to false if it is not. */
+class UpdateMutation extends SetMutation {
+  entry: StoredEntry | undefined
+  readonly #original: Original | undefined
+  readonly #turn: number
+  #keeps = 0
+
+  constructor(draft: Draft, turn: number, options: WriteOptions | undefined, defaults: WriteDefaults) {
+    super(draft.value === undefined ? Opcode.delete : Opcode.fill, options, defaults)
+    this.#original = draft.original
+    this.#turn = turn
+    if (draft.value === undefined) return
+    const kept = draft.continuesOriginal ? draft.original : undefined
+    const { ttlMs, graceMs, tags, roles = [] } = draft.settings
+    if (kept !== undefined)
+      this.#keeps =
+        (ttlMs === undefined ? Keeps.expiry : 0) |
+        (graceMs === undefined ? Keeps.grace : 0) |
+        (tags === undefined ? Keeps.stamp : 0)
+    // A node of an earlier release needs the remaining time and the grace period in the request.
+    const remainingMs = kept?.ttlRemaining === undefined ? 0 : Math.max(1, Math.round(kept.ttlRemaining))
+    this.setTtl(ttlMs ?? (kept === undefined ? defaults.ttlMs : remainingMs))
+    this.graceMs = graceMs ?? kept?.graceMs ?? 0
+    this.hasAccessControl = roles.length > 0
+    this.tags = encodeTags(tags ?? kept?.tags ?? [], [...new Set(roles)].map(roleTag))
+    if (this.tags !== undefined) this.flags |= Flag.tags
+  }
+
+  override entriesOf(): StoredEntry[] {
+    return this.entry === undefined ? [] : [this.entry]
+  }
+
+  override encode(...parts: Parameters<Mutation['encode']>): void {
+    const [w, , , , , link] = parts
+    const original = this.#original
+    const isKnown = link.streamVersion >= UPDATE_VERSION
+    if (isKnown) writeUpdate(w, this.#turn, this.#keeps)
+    if (this.opcode !== Opcode.delete) {
+      // Without the prefix, only a SET can keep the exact expiry, and it has no grace period.
+      this.keepsExpiry = !isKnown && this.graceMs === 0 && (this.#keeps & Keeps.expiry) !== 0
+      this.opcode = isKnown || this.graceMs > 0 ? Opcode.fill : Opcode.set
+    }
+    // A change of the expiry does no harm if the node keeps the expiry.
+    if (original === undefined) this.setCondition('absent')
+    else this.setCondition(isKnown ? { valueVersion: original.valueVersion } : { version: original.version })
+    super.encode(...parts)
+  }
+
+  override readResult(...parts: Parameters<Mutation['readResult']>): WriteOutcome | CacheError {
+    const [status, r, services, region, key] = parts
+    if (status === Status.conditionFailed) {
+      readFailedCondition(r, undefined, region, key)
+      return false
+    }
+    expectStatus(status, Status.ok, Status.absent)
+    return this.opcode === Opcode.delete || readVersion(r, services.router.topology.clusterId)
+  }
+}

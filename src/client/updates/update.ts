@@ -1,0 +1,165 @@
+/**
+ * Implements `update` (docs/internals/features/updates.md). The updates of a key that follow each other in this client
+ * form a *group*, which reads the entry once, applies all changes, and writes the result on the condition that the entry
+ * is still the same. If it is not, the group asks the node for a turn, and starts over.
+ *
+ * Invariants:
+ * - A group holds one place in the order of the calls on its key. A call joins only while nothing follows that place.
+ * - No caller gets a result before the group's write is confirmed, because the result may rest on the other changes.
+ * - A group starts over only if a node has said that its condition failed. Any error ends it.
+ */
+
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { Deadline } from '../calls/call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { signalError } from '../calls/signals.ts'
+import type { UpdateOptions } from '../options/methods.ts'
+import { type Change, Draft, type Settled } from './draft.ts'
+import { UpdateSteps } from './update-steps.ts'
+
+/** The changes of a group run without a break, so their number bounds the delay of the event loop. */
+const MEMBERS_MAX = 256
+/** A group times out with its first call. A later call joins only if it loses at most this share of its time. */
+const LOST_TIME_SHARE_MAX = 0.1
+
+interface Member {
+  readonly change: Change
+  readonly options: UpdateOptions | undefined
+  readonly settle: (result: Settled) => void
+}
+
+/** The last group of each key, for each handle of a region. */
+function lastGroups(): WeakMap<RegionCalls, Map<string, Group>> {
+  return new WeakMap()
+}
+
+export function update(
+  calls: RegionCalls,
+  key: string,
+  change: Change,
+  uncheckedOptions: UpdateOptions | undefined,
+  hasStore: boolean,
+): Promise<unknown> {
+  return calls.enter('update', key, uncheckedOptions, (options) => {
+    if (typeof change !== 'function')
+      throw invalidArgument(
+        'update needs a function of the current value: update(key, (value) => …, options)',
+      )
+    if (hasStore)
+      throw new CacheError(
+        'UNSUPPORTED',
+        'update cannot change the rows of a store: change the row in a transaction of the database, and call evict',
+      )
+    if (options?.signal?.aborted === true) throw signalError(options.signal.reason)
+    const { core } = calls
+    if (core.pending.count >= core.pending.max)
+      throw new CacheError('OVERLOADED', `${core.pending.max} operations are pending (maxPending)`)
+    const byHandle = core.features.get(lastGroups)
+    const groups = byHandle.get(calls) ?? new Map<string, Group>()
+    byHandle.set(calls, groups)
+    const last = groups.get(key)
+    if (last?.accepts(options) === true) return last.add(change, options)
+    const group = new Group(calls, key, options)
+    const result = group.add(change, options)
+    groups.set(key, group)
+    void group.run().then(() => groups.get(key) === group && groups.delete(key))
+    return result
+  })
+}
+
+class Group {
+  readonly #calls: RegionCalls
+  readonly #key: string
+  /** The options of the first call, which say how the group writes. */
+  readonly #options: UpdateOptions | undefined
+  readonly #deadline: Deadline
+  readonly #steps: UpdateSteps
+  readonly #members = new Set<Member>()
+  #state: 'reading' | 'writing' | 'over' = 'reading'
+
+  constructor(calls: RegionCalls, key: string, options: UpdateOptions | undefined) {
+    this.#calls = calls
+    this.#key = key
+    this.#options = options
+    this.#deadline = { ...calls.core.deadline(options) }
+    this.#steps = new UpdateSteps(calls, key, this.#deadline)
+  }
+
+  accepts(options: UpdateOptions | undefined): boolean {
+    const { core } = this.#calls
+    const lostMs = core.deadline(options).deadlineMs - this.#deadline.deadlineMs
+    return (
+      this.#state === 'reading' &&
+      this.#members.size < MEMBERS_MAX &&
+      options?.durability === this.#options?.durability &&
+      options?.replication === this.#options?.replication &&
+      lostMs >= 0 &&
+      lostMs <= core.timeoutMs(options) * LOST_TIME_SHARE_MAX &&
+      this.#steps.isLastOfKey()
+    )
+  }
+
+  add(change: Change, options: UpdateOptions | undefined): Promise<unknown> {
+    const { pending, signals } = this.#calls.core
+    if (options?.tags !== undefined) this.#steps.addTags(options.tags)
+    // The first call is counted with the requests of the group.
+    const count = Math.min(1, this.#members.size)
+    pending.count += count
+    return new Promise((resolve, reject) => {
+      const settle = (result: Settled): void => {
+        if (!this.#members.delete(member)) return
+        pending.count -= count
+        stopWatching?.()
+        if ('error' in result) reject(result.error)
+        else resolve(result.value)
+      }
+      const member = { change, options, settle }
+      const stopWatching =
+        options?.signal && signals.watch(options.signal, (reason) => settle({ error: this.#aborted(reason) }))
+      this.#members.add(member)
+    })
+  }
+
+  /** Never rejects. */
+  async run(): Promise<void> {
+    const { pending } = this.#calls.core
+    pending.hold()
+    try {
+      while (!(await this.#attempt())) await this.#steps.awaitTurn()
+    } catch (error) {
+      this.#steps.leaveOrder(error)
+      for (const { settle } of this.#members)
+        settle({ error: this.#calls.failure(error, 'update', this.#key) })
+    } finally {
+      this.#state = 'over'
+      pending.release()
+    }
+  }
+
+  /** @returns false if another write has come between the read and the write */
+  async #attempt(): Promise<boolean> {
+    const draft = await Draft.of(this.#calls, this.#key, await this.#steps.read())
+    // A change may call `update` itself, which must begin another group.
+    this.#state = 'writing'
+    const results = [...this.#members].map(({ change, options, settle }) => ({
+      settle,
+      result: draft.apply(change, options),
+    }))
+    const outcome = await this.#steps.write(draft, this.#options)
+    if (outcome === 'conflict') {
+      this.#state = 'reading'
+      return false
+    }
+    this.#steps.leaveOrder(outcome)
+    for (const { settle, result } of results) settle(result)
+    return true
+  }
+
+  #aborted(reason: unknown): CacheError {
+    const cause = signalError(reason)
+    const text =
+      'the update was aborted while it was being written: read the key to find out whether it took effect'
+    const error = this.#state === 'writing' ? new CacheError('OUTCOME_UNKNOWN', text, { cause }) : cause
+    return this.#calls.failure(error, 'update', this.#key)
+  }
+}
