@@ -99,7 +99,7 @@ const RELEASES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   },
   '1.5.0': {
     protocol: 13,
-    featureLevel: 10,
+    featureLevel: 11,
     snapshot: 6,
     backup: 6,
     topology: 3,

@@ -16,7 +16,13 @@ import type {
 } from './connection/connection-status.ts'
 import type { Stats } from './inspection/stats.ts'
 import type { KeyArguments, KeyBuilder } from './keys/key-patterns.ts'
-import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
+import type {
+  GetOrSetOptions,
+  Loader,
+  LoaderContext,
+  LoaderOfMany,
+  WrapOptions,
+} from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
 import type { ChannelPattern } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
@@ -63,6 +69,12 @@ import type { UpdateContext } from './updates/draft.ts'
 import type { KeyPattern, Watch } from './watches/watch.ts'
 
 /**
+ * Restricts an overload to caches without a type. TypeScript settles a type as soon as a function's parameter needs it,
+ * so the result of a loader that takes its context needs a type parameter of its own.
+ */
+type IfUntyped<V, T> = 0 extends 1 & V ? never : unknown extends V ? T : never
+
+/**
  * One region of a cluster. A missing entry reads as `undefined`; `null` is a value. Every method rejects with a
  * CacheError: `code` says what happened, `outcome` whether anything may have changed.
  */
@@ -95,6 +107,13 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    * the others wait for its value. Rejects with the loader's own error if there is neither a stale value nor a
    * fallback.
    */
+  getOrSet<R extends T, Own, T>(
+    this: { set(key: string, value: Own, options: SetOptions): unknown },
+    key: IfUntyped<Own, string>,
+    load: (context: LoaderContext<T>) => R | Promise<R>,
+    options?: GetOrSetOptions<R>,
+  ): Promise<unknown extends T ? R : T>
+  /** The same for a cache with a type, or a call with one: `getOrSet<User>(key, load)`. */
   getOrSet<T = V>(key: string, load: Loader<T>, options?: GetOrSetOptions<T>): Promise<T>
   /**
    * Returns the values of many keys, and loads the missing ones with one call of the loader. Values are in the order of
@@ -208,8 +227,9 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /** Returns the keys that match, all at once: for many keys use `scan`. */
   keys(pattern?: string, options?: ScanOptions): Promise<string[]>
   /**
-   * Invalidates the entries of this region that carry one of the tags. Once it has resolved, no read returns an older
-   * entry with one of them. A call may name any number of tags. A `keyPrefix` makes no difference.
+   * Invalidates the entries of this region that carry one of the tags. Once it has resolved, no node returns an older
+   * entry with one of them. The near cache of another client may do so for a moment, unless the region is coherent.
+   * A call may name any number of tags. A `keyPrefix` makes no difference.
    */
   invalidateTags(tags: string | readonly string[], options?: InvalidateTagsOptions): Promise<void>
   /**

@@ -10,10 +10,14 @@
  * From feature level 4 on, a commit that changes only partitions is stored under its own key, as a delta on top of the
  * last full record. After a number of deltas, a full record is written again. The old deltas are removed only once that
  * record is confirmed, because a failed batch may be written in part.
+ *
+ * LevelDB does not verify its tables when it reads them. So from feature level 11 on, each value ends with a checksum, and
+ * a record or vote begins with CHECKED. Earlier releases could not read that.
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
+import { xxh32 } from '../kernel/hash.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { DurableChange, DurableStore } from '../kernel/storage/durable-store.ts'
 import { decodeTopology } from '../topology/codec.ts'
@@ -33,6 +37,8 @@ const SLOT_KEY = 'register/slot'
 const TRIAL_KEY = 'node/trial'
 const CHANGE_PREFIX = 'register/change/'
 const FORMAT = 1
+/** No format of a record or vote has this number, or one that differs from it in a single bit. */
+const CHECKED = 0xc5
 /** The maximum number of topology deltas that are stored before the whole topology is written again. */
 const CHANGES_MAX = 64
 /** Epochs in keys are zero-padded to this many digits, so that the keys sort in epoch order. */
@@ -77,7 +83,7 @@ export class ConsensusStore {
     const kept = {
       topology:
         record === undefined ? undefined : decodeStored('topology', () => decodeRecord(record, changes)),
-      acceptor: slot === undefined ? undefined : decodeStored('vote', () => decodeSlot(slot)),
+      acceptor: slot === undefined ? undefined : decodeStored('vote', () => decodeSlot(unmarked(slot))),
     }
     if (diskId === undefined) {
       diskId = randomHex(random, 32)
@@ -92,7 +98,7 @@ export class ConsensusStore {
    * @throws CacheError if the state may not have reached the disk
    */
   async saveSlot(state: AcceptorState): Promise<void> {
-    await this.#write([{ key: SLOT_KEY, value: encodeSlot(state) }], { sync: true })
+    await this.#write([{ key: SLOT_KEY, value: marked(encodeSlot(state), this.#last) }], { sync: true })
   }
 
   /**
@@ -114,7 +120,7 @@ export class ConsensusStore {
       return
     }
     for (const key of this.#changes.splice(0)) this.#pending.delete(key)
-    this.#pending.set(RECORD_KEY, { key: RECORD_KEY, value: encode() })
+    this.#pending.set(RECORD_KEY, { key: RECORD_KEY, value: marked(encode(), topology) })
     await this.#write([], options)
     await this.#dropChanges(topology.epoch)
   }
@@ -151,7 +157,10 @@ export class ConsensusStore {
     if (changed === undefined) return undefined
     const w = new ByteWriter(64 + 16 * changed.length)
     writePartitionChanges(w, last, topology, changed, 'node')
-    return { key: changeKey(topology.epoch), value: w.toBytes() }
+    return {
+      key: changeKey(topology.epoch),
+      value: isSupported(topology, 'checksums') ? withChecksum(w.toBytes()) : w.toBytes(),
+    }
   }
 
   /** Writes `changes` together with all earlier writes that are still unconfirmed. */
@@ -183,13 +192,38 @@ function decodeRecord(
   record: Uint8Array,
   changes: readonly (readonly [key: string, value: Uint8Array])[],
 ): Topology {
-  let topology = decodeTopology(record)
-  for (const [, value] of changes) {
+  let topology = decodeTopology(unmarked(record))
+  for (const [key, stored] of changes) {
+    if (key <= changeKey(topology.epoch)) continue
+    const value = record[0] === CHECKED ? withoutChecksum(stored) : stored
     const fromEpoch = new ByteReader(value).varint()
     if (fromEpoch > topology.epoch) break
     topology = readPartitionChanges(new ByteReader(value), topology, 'node')
   }
   return topology
+}
+
+function marked(bytes: Uint8Array, topology: Topology | undefined): Uint8Array {
+  return topology !== undefined && isSupported(topology, 'checksums') ? withChecksum(bytes, CHECKED) : bytes
+}
+
+function unmarked(stored: Uint8Array): Uint8Array {
+  return stored[0] === CHECKED ? withoutChecksum(stored).subarray(1) : stored
+}
+
+function withChecksum(bytes: Uint8Array, mark?: number): Uint8Array {
+  const w = new ByteWriter(bytes.length + 5)
+  if (mark !== undefined) w.uint8(mark)
+  w.raw(bytes)
+  w.uint32(xxh32(w.bytes, 0, w.length, 0))
+  return w.toBytes()
+}
+
+function withoutChecksum(stored: Uint8Array): Uint8Array {
+  const end = stored.length - 4
+  if (end < 0 || new ByteReader(stored, end).uint32() !== xxh32(stored, 0, end, 0) >>> 0)
+    throw new CacheError('PROTOCOL_ERROR', 'it is damaged, as its checksum shows')
+  return stored.subarray(0, end)
 }
 
 function decodeStored<T>(what: string, read: () => T): T {

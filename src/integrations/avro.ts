@@ -13,6 +13,7 @@ import { pathText } from '../client/formats/standard-schema.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { isPromise, refuseUnknown } from '../kernel/option-checks.ts'
 import { resolved } from './avro/resolution.ts'
+import { outdatedDriver } from './stores/store-calls.ts'
 
 /** An Avro schema as JSON data, such as the parsed content of an `.avsc` file. */
 export type AvroSchema = string | object
@@ -83,6 +84,7 @@ function writerOf(writers: ReadonlyMap<bigint, Writer>, value: Buffer): Writer {
 }
 
 function parse(schema: AvroSchema, what: string, wrapUnions: 'auto' | 'always' = 'auto'): avsc.Type {
+  if (avsc.Type?.forSchema === undefined) throw outdatedDriver('ringcache/avro', 'avsc', '5.7')
   try {
     // Convert a schema given as an avsc type back to JSON, so that it is parsed again with the lossless `long` type.
     const json = JSON.parse(JSON.stringify(schema)) as avsc.Schema

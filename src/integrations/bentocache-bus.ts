@@ -26,6 +26,9 @@ const RETRY_MS = 1000
  */
 const SEEN_BYTES_MAX = 16 * 1024 * 1024
 
+/** The drivers that this process has created for a second layer. BentoCache does not tell a bus about its layers. */
+export const secondLayers = { count: 0 }
+
 export interface RingcacheBusOptions {
   /** An open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in. */
   readonly cache: CacheOrOptions
@@ -108,19 +111,27 @@ export class RingcacheBus {
     for (let attempt = 0; !this.#closed; attempt++) {
       try {
         const cache = await this.#source.cache()
-        const subscription = await cache.subscribe<Envelope>(
-          channel,
-          ({ busId, payload }) => {
-            if (busId === this.#id) layers.saw(payload)
-            else layers.apply(payload)
-          },
-          { onMissed: () => this.#missed(layers) },
-        )
+        let wasDisconnected = cache.status === 'disconnected'
+        const stopListening = cache.on('disconnected', () => {
+          wasDisconnected = true
+        })
+        const subscription = await cache
+          .subscribe<Envelope>(
+            channel,
+            ({ busId, payload }) => {
+              if (busId === this.#id) layers.saw(payload)
+              else layers.apply(payload)
+            },
+            { onMissed: () => this.#missed(layers) },
+          )
+          .finally(stopListening)
         if (this.#closed) await subscription.close()
         else this.#subscriptions.set(channel, subscription)
         this.#unsubscribed.delete(channel)
-        // The layers may hold copies whose changes were announced before the subscription.
-        if (!this.#closed && (attempt > 0 || layers.hasEarlyCopies)) this.#missed(layers)
+        // The layers may hold copies whose changes were announced before the subscription. Without a second
+        // layer they are the only copies, so they stay unless the cluster was out of reach.
+        const mayBeOutdated = layers.hasEarlyCopies && (wasDisconnected || secondLayers.count > 0)
+        if (!this.#closed && (attempt > 0 || mayBeOutdated)) this.#missed(layers)
         return
       } catch (error) {
         this.#warn(error)

@@ -10,13 +10,15 @@ import { inSharedContext } from '../adapters/system/async-context.ts'
 import type { Cache } from '../client/cache.ts'
 import type { PlaceOptions } from '../client/connect.ts'
 import type { ConnectOptions } from '../client/options/client-options.ts'
-import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import { ignoredArguments } from '../kernel/option-checks.ts'
 
 /** An open cache, or the options of `connect`. */
 export type CacheOrOptions = Cache | (ConnectOptions & PlaceOptions)
 
 export class CacheSource {
   readonly #from: CacheOrOptions
+  readonly #user: string
   readonly #onOpen: (cache: Cache) => void
   #opening: Promise<Cache> | undefined
   #closed = false
@@ -32,6 +34,7 @@ export class CacheSource {
     if ('then' in from)
       throw invalidArgument(`${user} needs ${wanted}, not a promise: write await connect(…)`)
     this.#from = from
+    this.#user = user
     this.#onOpen = onOpen
     if (isCache(from)) onOpen(from)
   }
@@ -61,6 +64,11 @@ export class CacheSource {
       return cache
     } catch (error) {
       this.#opening = undefined
+      // Libraries such as cache-manager hide the errors of their stores.
+      ignoredArguments.warn(
+        `${this.#user} cannot open its cache, so nothing is cached: ${toCacheError(error).message}`,
+        `open ${this.#user}`,
+      )
       throw error
     }
   }

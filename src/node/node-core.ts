@@ -186,7 +186,7 @@ export class NodeCore implements NodeContext {
       () =>
         this.#clients
           .all()
-          .flatMap(({ host, refusedCommands: commands }) => (commands.length > 0 ? { host, commands } : [])),
+          .flatMap(({ host, refused }) => (refused?.commands.length ? { host, ...refused } : [])),
     )
     this.control = this.#createControlPlane(streamPorts)
     this.#gossip = this.#createGossip(streamPorts)

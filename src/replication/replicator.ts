@@ -118,6 +118,8 @@ export interface ReplicatorPorts {
   readonly uncompress: Uncompress
   /** Counts an entry that this node has evicted or expired as primary. */
   removed(regionId: number, why: 'evicted' | 'expired'): void
+  /** Counts a write that returns the value of its key as a read. */
+  read(regionId: number, isHit: boolean): void
   /** Called when two replicas of a partition turn out to differ. */
   readonly differed?: ((difference: Difference) => void) | undefined
   /** The timer that expires, evicts and compacts entries. Every change of the engine wakes it. */
@@ -296,7 +298,7 @@ export class Replicator {
       isRuleEnabled(brokenRules, 'weak-reads-in-touch') ? undefined : selfFencingAfterMs,
     )
     this.selfFencing = selfFencing
-    const { removed, uncompress } = ports
+    const { removed, read, uncompress } = ports
     const clearSteps = new ClearSteps({ ...state, applier, log, shipping, memoryQuotas })
     const expiryAndEviction = new ExpiryAndEviction({
       ...state,
@@ -307,7 +309,7 @@ export class Replicator {
       clearSteps,
       removed,
     })
-    const atomic = new AtomicGroup({ ...state, uncompress, limits: options })
+    const atomic = new AtomicGroup({ ...state, read, uncompress, limits: options })
     const deciderParts = { ...state, applier, log, shipping, atomic, expiryAndEviction, clearSteps }
     const primaryParts = {
       ...deciderParts,
@@ -642,6 +644,8 @@ export class Replicator {
   /** Forgets idle sessions, and processes that have left the cluster. */
   #sweep(): void {
     this.operations.sweep(this.#clock.monotonicMs())
+    // An idle node expires nothing, and must still notice that its machine has slept.
+    this.#engine.setWallClock(this.#clock.wallMs(), this.#clock.monotonicMs())
     const topology = this.#topology.current
     topology?.nodes.forEach((_, node) => {
       if (!isVacant(topology, node)) return

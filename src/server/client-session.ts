@@ -31,7 +31,7 @@ import {
   type Hello,
   negotiate,
 } from '../wire/handshake.ts'
-import { decodeRefused } from '../wire/refused-commands.ts'
+import { decodeRefused, type Refused } from '../wire/refused-commands.ts'
 import type { ClientMessage } from '../wire/services/admin.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import type { Target } from '../wire/tunnel.ts'
@@ -88,7 +88,7 @@ export class ClientSession implements FrameHandler {
   #runner: RequestRunner | undefined
   /** Whether this node refuses calls, as last reported to the client. Undefined if the stream gets no such reports. */
   #isRefusing: boolean | undefined
-  #refused: { readonly commands: readonly string[]; readonly atMs: number } | undefined
+  #refused: { readonly what: Refused; readonly atMs: number } | undefined
 
   constructor(stream: FrameStream, remote: Remote, ports: SessionPorts) {
     this.#stream = stream
@@ -131,11 +131,11 @@ export class ClientSession implements FrameHandler {
   }
 
   /** The Redis commands that this client keeps refusing, if it is a proxy. */
-  get refusedCommands(): readonly string[] {
+  get refused(): Refused | undefined {
     const refused = this.#refused
     return refused && this.#ports.clock.monotonicMs() - refused.atMs < REFUSED_VALID_MS
-      ? refused.commands
-      : []
+      ? refused.what
+      : undefined
   }
 
   /** The stream as operators see it. Undefined unless it is open. */
@@ -344,7 +344,7 @@ export class ClientSession implements FrameHandler {
     else if (body[0] === FrameType.locate) this.#relay.answer(body, true)
     else if (body[0] === FrameType.refused)
       this.#refused = {
-        commands: decodeRefused(new ByteReader(body, 1)),
+        what: decodeRefused(new ByteReader(body, 1)),
         atMs: this.#ports.clock.monotonicMs(),
       }
     else this.#runner?.receive(body)

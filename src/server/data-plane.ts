@@ -95,6 +95,7 @@ export class DataPlane<Features extends PlanePorts = PlanePorts> {
       buildIndexesSoon: () => this.maintenance.indexing.wake(),
       brokenRules: ports.brokenRules,
     })
+    this.engine.setWallClock(work.clock.wallMs(), work.clock.monotonicMs())
     this.maintenance = new Maintenance({
       work,
       engine: this.engine,
@@ -112,6 +113,7 @@ export class DataPlane<Features extends PlanePorts = PlanePorts> {
         log,
         uncompress,
         removed: (regionId, why) => this.counters.recordRemoval(regionId, why),
+        read: (regionId, isHit) => this.counters[isHit ? 'recordHit' : 'recordMiss'](regionId),
         maintenance: this.maintenance.timer,
         cluster: ports.cluster,
         differed: ports.differed,

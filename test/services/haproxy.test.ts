@@ -1,6 +1,7 @@
 /** Tests clients that reach the cluster only through a real HAProxy. */
 
 import { spawnSync } from 'node:child_process'
+import { createSocket } from 'node:dgram'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -83,4 +84,48 @@ describe.skipIf(spawnSync('haproxy', ['-v'], { env: ENV }).status !== 0)('behind
       expect(errors.slice(0, 5)).toEqual([])
     },
   )
+
+  it('with the documented settings, a client finds a node that returns at a new address', {
+    timeout: 120_000,
+  }, async () => {
+    let host = [127, 0, 0, 2]
+    await using dns = createSocket('udp4').bind(FIRST_PORT + 11, '127.0.0.1')
+    dns.on('message', (query, from) => dns.send(answerTo(query, host), from.port, from.address))
+    await using nodes = new HiddenNodes(FIRST_PORT)
+    const { id, address } = nodes.nodes[0] as { id: string; address: string }
+    const file = join(nodes.folder, 'haproxy.cfg')
+    writeFileSync(
+      file,
+      DOCUMENTED.replace(/bind .*/, `bind ${ADDRESS}`)
+        .replace('parse-resolv-conf', `nameserver test 127.0.0.1:${FIRST_PORT + 11}`)
+        .replace('libc,', '')
+        .replace(/^ +server node[23].*\n/gm, '')
+        .replace(/:7401 check port \d+/, `:${FIRST_PORT + 12} check port ${httpPort(0)}`),
+    )
+    const haproxy = new Recorded('haproxy', ['-db', '-f', file], { env: ENV })
+    onTestFinished(async () => void (await haproxy.end('SIGKILL')))
+    for (host of [host, [127, 0, 0, 3]]) {
+      const ip = host.join('.')
+      nodes.configure({
+        nodes: [{ id, address, listen: `${ip}:${FIRST_PORT + 12}`, http: `${ip}:${httpPort(0)}` }],
+      })
+      nodes.start(id)
+      await serving([ADDRESS], {})
+      await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
+      expect(await cache.increment(ip)).toBe(1)
+      await nodes.stop(id)
+    }
+  })
 })
+
+/** Answers a DNS query for an IPv4 address with `host`, and any other query with no record (RFC 1035). */
+function answerTo(query: Buffer, host: readonly number[]): Buffer {
+  const end = query.indexOf(0, 12) + 5
+  const isA = query.readUInt16BE(end - 4) === 1
+  return Buffer.from([
+    ...query.subarray(0, 2),
+    ...[0x81, 0x80, 0, 1, 0, Number(isA), 0, 0, 0, 0],
+    ...query.subarray(12, end),
+    ...(isA ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4, ...host] : []),
+  ])
+}

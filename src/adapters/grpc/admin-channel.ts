@@ -126,6 +126,8 @@ export class AdminChannel {
   #newConnection(): AdminConnection {
     const client = new Client(this.#target, this.#credentials ?? credentials.createInsecure(), {
       'grpc.enable_http_proxy': 0,
+      // The query for a TXT record cannot be cancelled, and would keep the process alive while DNS is silent.
+      'grpc.service_config_disable_resolution': 1,
       'grpc.use_local_subchannel_pool': 1,
       // Cap the reconnect backoff. With the default, a node that returns after a long outage would seem unreachable for
       // two more minutes.

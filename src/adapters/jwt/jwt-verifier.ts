@@ -128,7 +128,7 @@ export class JwtVerifier implements TokenVerifier {
       if (error instanceof errors.JWSSignatureVerificationFailed) return undefined
       if (error instanceof errors.JWTExpired)
         throw refused(
-          `it expired at ${timeText(error.payload.exp)}: \`auth.token\` may be a function that returns a new one`,
+          `it expired at ${timeText(this.#jose.decodeJwt(token).exp)}: \`auth.token\` may be a function that returns a new one`,
         )
       if (error instanceof errors.JWTClaimValidationFailed)
         throw refused(

@@ -53,10 +53,10 @@ export function codesOf(error: unknown): string[] {
   for (let at = error; at instanceof Error; at = at.cause) {
     const { code } = at as NodeJS.ErrnoException
     if (code !== undefined) codes.push(code)
-    if (/corruption|checksum|bad record|CURRENT/i.test(at.message) && code !== 'LEVEL_LOCKED')
-      codes.push('LEVEL_CORRUPTION')
-    if (/permission denied|read-only/i.test(at.message)) codes.push('EACCES')
-    if (/no space left/i.test(at.message)) codes.push('ENOSPC')
+    // LevelDB writes the kind of an error before the path, and the system's text after it. The path may have any words.
+    if (at.message.startsWith('Corruption: ')) codes.push('LEVEL_CORRUPTION')
+    if (/: (permission denied|read-only file system)/i.test(at.message)) codes.push('EACCES')
+    if (/: no space left/i.test(at.message)) codes.push('ENOSPC')
   }
   return codes
 }

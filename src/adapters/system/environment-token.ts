@@ -15,8 +15,8 @@ export function environmentToken(
   variables: Readonly<Record<string, string | undefined>>,
 ): string | (() => Promise<string>) | undefined {
   const { RINGCACHE_TOKEN: token = '', RINGCACHE_TOKEN_FILE: path = '' } = variables
-  if (token !== '') return token.trim()
-  return path === '' ? undefined : () => tokenIn(path)
+  if (token.trim() !== '') return token.trim()
+  return path.trim() === '' ? undefined : () => tokenIn(path)
 }
 
 async function tokenIn(path: string): Promise<string> {

@@ -53,6 +53,19 @@ export class ReadableValues {
     return readable ?? `"stored":{"codec":${raw.codec},"base64":"${bufferOf(raw.bytes).toString('base64')}"}`
   }
 
+  /** Returns the value as JSON for people to read, even if that form would not restore the same bytes. */
+  show({ codec, bytes }: RawValue): WrittenValue | undefined {
+    try {
+      return this.#form(
+        codec & ~Codec.lz4,
+        codec & Codec.lz4 ? decompress(new ByteReader(bytes), READABLE_BYTES_MAX) : bytes,
+      )
+    } catch (error) {
+      if (error instanceof CacheError) return undefined
+      throw error
+    }
+  }
+
   /**
    * Converts a value from an export file back to its stored form.
    * @throws CacheError SERIALIZATION if the value is malformed

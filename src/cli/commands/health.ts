@@ -8,7 +8,12 @@ import { ALONE, LIVENESS, READINESS, REPLICAS } from '../../adapters/grpc/server
 import { loadClusterConfig } from '../../config/load.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Command } from '../command.ts'
-import { addressesOf, ClusterCommand, type SharedOptions } from '../connection/connection.ts'
+import {
+  addressesOf,
+  ClusterCommand,
+  environmentAddresses,
+  type SharedOptions,
+} from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
 import { print } from '../terminal/output.ts'
 import { namedValues } from '../terminal/table.ts'
@@ -71,7 +76,7 @@ async function healthOf(address: string, { live, member, timeout }: HealthOption
  * different clusters on purpose.
  */
 async function isStray(address: string, options: HealthOptions): Promise<boolean> {
-  if (options.live || (options.address ?? process.env['RINGCACHE_ADDRESS']) !== undefined) return false
+  if (options.live || (options.address ?? environmentAddresses()) !== undefined) return false
   const ask = (at: string, service: string): Promise<Health> => checkHealth(at, options.timeout, service)
   if ((await ask(address, ALONE)) !== 'serving') return false
   const areMembers = await Promise.all(

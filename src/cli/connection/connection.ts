@@ -150,13 +150,19 @@ export async function expectedClusterOf({
   config,
 }: SharedOptions): Promise<ExpectedCluster | undefined> {
   if (address !== undefined || !existsSync(config)) return undefined
-  if (config === DEFAULT_CONFIG && process.env['RINGCACHE_ADDRESS'] !== undefined) return undefined
+  if (config === DEFAULT_CONFIG && environmentAddresses() !== undefined) return undefined
   const { name, isUnnamed } = await loadClusterConfig(config)
   return isUnnamed ? undefined : { name, file: config }
 }
 
+/** Returns undefined if RINGCACHE_ADDRESS is unset or blank. */
+export function environmentAddresses(): readonly string[] | undefined {
+  const text = process.env['RINGCACHE_ADDRESS']?.trim() ?? ''
+  return text === '' ? undefined : text.split(',')
+}
+
 export async function addressesOf({ address, config }: SharedOptions): Promise<readonly string[]> {
-  const given = address ?? process.env['RINGCACHE_ADDRESS']?.split(',')
+  const given = address ?? environmentAddresses()
   if (given !== undefined) {
     const addresses = given.flatMap((one) => one.split(',')).map((one) => one.trim())
     const wrong = addresses.find((one) => !/^.+:\d+$/.test(one))

@@ -288,7 +288,8 @@ export function expectStatus(
 
 function readRemainingTtlMs(r: ByteReader): number {
   const remainingMs = r.float64()
-  return remainingMs < 0 ? Number.POSITIVE_INFINITY : remainingMs
+  // A fresh entry has at least 1 ms left, which is the shortest time to live that `set` takes.
+  return remainingMs < 0 ? Number.POSITIVE_INFINITY : remainingMs && Math.max(1, remainingMs)
 }
 
 /**

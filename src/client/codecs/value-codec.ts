@@ -38,6 +38,12 @@ const VERSIONED = Codec.custom | 0x10
 const COUNTER_BYTES = 8
 const NO_BYTES = new Uint8Array(0)
 
+/** Stands for the result of a load that found nothing. It is stored as MessagePack, since few serializers have `undefined`. */
+export const ABSENCE: unique symbol = Symbol('absence')
+
+/** The codec byte of such a result from a client that writes JSON. The proxy shows it as `null`. */
+export const JSON_ABSENCE: number = Codec.msgpack | 0x20
+
 export interface ValueCodecOptions {
   readonly serializer: 'msgpack' | 'json' | Serializer
   /** Smallest value to compress, in bytes; Infinity disables compression. */
@@ -82,8 +88,12 @@ export class ValueCodec implements ByteRange {
    * cannot be stored.
    */
   encode(value: unknown, format?: ValueFormat): void {
-    if (format === undefined) this.#serialize(value, this.#options.serializer)
-    else this.#encodeInFormat(format, value)
+    const isAbsence = value === ABSENCE
+    if (format !== undefined) this.#encodeInFormat(format, isAbsence ? undefined : value)
+    else if (isAbsence) {
+      this.#serialize(undefined, 'msgpack')
+      if (this.#options.serializer === 'json') this.codec = JSON_ABSENCE
+    } else this.#serialize(value, this.#options.serializer)
     releaseIfLarge(this.end - this.start, this.release)
     if (this.end - this.start < this.#options.compressFromBytes) return
     const compressed = compress(this.bytes.subarray(this.start, this.end))

@@ -188,7 +188,8 @@ export class NodeLink implements BulkHost {
 
   submit(call: Call, slot: number, target: Target): void {
     if (this.awaitsFence && !readsKeys(call)) throw this.operations.downError ?? this.#fenceError()
-    if (call.channel !== undefined) this.#requireOrder(call, call.channel)
+    if (call.channel !== undefined && !this.#unconfirmedMessages.isEmpty)
+      this.#requireOrder(call, call.channel)
     if (call.lane !== 'bulk') {
       this.operations.submit(call, slot, target)
       return

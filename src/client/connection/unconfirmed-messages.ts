@@ -12,6 +12,10 @@ export class UnconfirmedMessages {
   /** The last such request of each channel. Its connection is identified by its `PendingRing`. */
   readonly #byChannel = new Map<string, { readonly call: Call; readonly ring: PendingRing }>()
 
+  get isEmpty(): boolean {
+    return this.#byChannel.size === 0
+  }
+
   /** Records that the client has stopped waiting for a request that it has sent. Calls without a message are ignored. */
   add(call: Call, ring: PendingRing): void {
     if (call.channel !== undefined) this.#byChannel.set(call.channel, { call, ring })

@@ -34,6 +34,7 @@ import { copierOf, failureOutcome, type LoadOutcome, outcomeForWaiter } from './
 import { FailedLoad, isFailedLoadClass, isRefreshDue, type LoadSettings } from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, loadDurations } from './load-tables.ts'
+import { whenStoredElsewhere } from './stored-elsewhere.ts'
 
 /** These errors are not caused by an outage. They are thrown, because loading without the cluster would hide them. */
 const CALLER_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -52,6 +53,9 @@ const RETRY_PAUSE_MS = 25
 /** Pause before asking again for the lease to refresh an entry. */
 const REFRESH_PAUSE_MS = 100
 
+/** Makes the calls that wait for a load ask the node again. */
+const ASK_AGAIN: LoadOutcome = { ...failureOutcome(undefined), isAborted: true }
+
 /** A load of this process that others may wait for. */
 interface JoinableLoad {
   readonly end: Promise<LoadOutcome>
@@ -65,6 +69,8 @@ interface LeasedLoad extends JoinableLoad {
   readonly request: number
   /** Whether the load has answered its own caller. */
   hasAnswered: boolean
+  /** Whether the load has no lease after all, and another process has stored the value meanwhile. */
+  isOvertaken: boolean
 }
 
 /** The state of a call that was not a plain hit. */
@@ -225,7 +231,7 @@ export class GetOrSet {
         const localLoad = this.#busyKeys.loadsOf(key)?.get(call.region, key)
         const end = await this.#joinLocalLoad(miss, waitDeadlineMs, callDeadlineMs)
         if (end !== undefined) return this.#resultForCaller(call, end, undefined)
-        if (answer.mayLoadAlone === true) {
+        if (answer.mayLoadAlone === true && localLoad?.isOvertaken !== true) {
           // Another call of this process may just have begun a load, which this one can join.
           if (this.#busyKeys.loadsOf(key)?.get(call.region, key) !== localLoad) continue
           // The answer has no token, so nothing is stored.
@@ -376,10 +382,19 @@ export class GetOrSet {
   #startLeasedLoad(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
     const run = new LoadRun(this.#core, { ...call, ...lease, lastRequestNumber: this.#lastRequestNumber })
-    const load = { ...this.#toJoinableLoad(call, run), request, hasAnswered: false }
+    const load = { ...this.#toJoinableLoad(call, run), request, hasAnswered: false, isOvertaken: false }
     const busy = this.#busyKeys.enter(key)
     busy.loads ??= new KeyMap()
     busy.loads.set(region, key, load)
+    if (lease.token === 0 && modeOf(call) === FetchMode.load)
+      load.end = Promise.race([
+        run.end,
+        whenStoredElsewhere(this.#core, call, run.end).then(() => {
+          load.isOvertaken = true
+          busy.loads?.delete(region, key, load)
+          return ASK_AGAIN
+        }),
+      ])
     void run.answer.then(() => {
       load.hasAnswered = true
     })

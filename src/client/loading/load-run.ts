@@ -186,7 +186,10 @@ export class LoadRun {
     } catch (error) {
       const isAborted = !this.#hasTimedOut && isCallersAbort(error, settings.options.signal)
       if (isAdmitted && !isAborted) breaker?.recordFailure(error)
-      const confirmedUpToRequest = await this.#release(isAborted ? 'end' : 'failed')
+      // An AbortError may also come from the loader's own time limit, so other processes learn of it as a failure.
+      const confirmedUpToRequest = await this.#release(
+        settings.options.signal?.aborted === true && isAborted ? 'end' : 'failed',
+      )
       return {
         ...failureOutcome(error),
         isAborted,

@@ -40,7 +40,12 @@ export function getOrSet(
   load: Loader<unknown>,
   rawOptions: GetOrSetOptions | undefined,
 ): Promise<unknown> {
-  return calls.enter('getOrSet', key, rawOptions, (options) => {
+  const isSwapped = typeof rawOptions === 'function' && typeof load !== 'function'
+  return calls.enter('getOrSet', key, isSwapped ? undefined : rawOptions, (options) => {
+    if (isSwapped)
+      throw invalidArgument(
+        "getOrSet takes the function before the options: getOrSet(key, load, { ttl: '60s' })",
+      )
     if (typeof load !== 'function')
       throw invalidArgument('getOrSet needs a function that loads the value: getOrSet(key, load)')
     if (typeof key !== 'string') checkKey(calls.region, key)

@@ -75,7 +75,7 @@ export class CountMutation extends Mutation {
     const ttlRemainingMs = r.float64()
     const count: Count = {
       value,
-      ttlRemaining: ttlRemainingMs < 0 ? undefined : ttlRemainingMs,
+      ttlRemaining: ttlRemainingMs < 0 ? undefined : Math.max(1, ttlRemainingMs),
       created: r.uint8() === 1,
     }
     return new Answer(count)

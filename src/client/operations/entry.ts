@@ -23,7 +23,10 @@ export interface Entry<V> {
   readonly createdAt: number
   /** When the entry expires, or undefined if it does not. */
   readonly expiresAt: number | undefined
-  /** The milliseconds until `expiresAt` by this process's clock, at least 0. Undefined if the entry does not expire. */
+  /**
+   * The milliseconds until `expiresAt` by this process's clock: at least 1, or 0 for a stale entry. Undefined if the entry
+   * does not expire.
+   */
   readonly ttlRemaining: number | undefined
   readonly tags: readonly string[]
   /** The roles that the entry is reserved for. It is missing if the entry is not reserved. */
@@ -72,15 +75,16 @@ export function makeEntry<V>(head: EntryHead, value: V, wallMs: number): Entry<V
   // A node keeps a stale entry for its grace period. To callers it expires when it becomes stale.
   const freshUntilMs = meta.staleAtMs === 0 ? meta.expiresAtMs : meta.staleAtMs
   const hasExpiry = freshUntilMs !== 0
+  const stale = meta.staleAtMs !== 0 && meta.staleAtMs <= wallMs
   return {
     value,
     version,
     valueVersion: valueVersion ?? version,
     createdAt: meta.createdAtMs,
     expiresAt: hasExpiry ? freshUntilMs : undefined,
-    ttlRemaining: hasExpiry ? Math.max(0, freshUntilMs - wallMs) : undefined,
+    ttlRemaining: hasExpiry ? Math.max(stale ? 0 : 1, freshUntilMs - wallMs) : undefined,
     tags,
     ...(roles.length === 0 ? {} : { accessControl: { roles } }),
-    stale: meta.staleAtMs !== 0 && meta.staleAtMs <= wallMs,
+    stale,
   }
 }

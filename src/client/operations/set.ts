@@ -16,7 +16,7 @@ import { LOADING_VERSION, NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/p
 import { expectStatus } from '../calls/read-call.ts'
 import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import type { ValueCodec } from '../codecs/value-codec.ts'
+import { ABSENCE, type ValueCodec } from '../codecs/value-codec.ts'
 import { type CopyPool, POOLED_BYTES_MIN } from '../connection/copy-pool.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
@@ -181,7 +181,7 @@ export function setMutation(
   // The codec skips the schema for `undefined`, because loads store it to mean "not found". An ordinary `set` of
   // `undefined` must match the schema, so it is checked here.
   if (value === undefined && token === 0) region.format?.check(value)
-  values.encodeFor(region, key, value, options?.encryption)
+  values.encodeFor(region, key, value === undefined && token > 0 ? ABSENCE : value, options?.encryption)
   mutation.setValue(values, valueBytesMax, copies)
   return mutation
 }

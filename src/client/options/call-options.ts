@@ -27,6 +27,11 @@ import {
   STRICT_METHOD_OPTIONS,
 } from './methods.ts'
 
+/** One to fifteen minutes, an hour and a day. */
+const USUAL_SECONDS: ReadonlySet<unknown> = new Set([60, 120, 300, 600, 900, 3600, 86_400])
+
+type BareDurations = Readonly<Partial<Record<'ttl' | 'window' | 'blockFor', unknown>>>
+
 const PARTIAL_CLEAR_ADVICE = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
 const PATTERN_ADVICE = 'the first argument for the pattern'
 
@@ -57,6 +62,7 @@ const SECURITY_OPTION_NAMES: ReadonlySet<string> = new Set([
 
 /** Each client has one instance, so that its regions do not repeat a warning. */
 export class CallOptionsCheck {
+  #lastTtl: unknown
   readonly #warnings = new IgnoredArguments()
   /** The unknown members of each method that have been warned about, and need no further check. */
   readonly #ignoredNames: Partial<Record<Method, Set<string>>> = {}
@@ -77,8 +83,29 @@ export class CallOptionsCheck {
       this.#handleUnknownOption(method, name, options)
     }
     if (isEmpty && !isOptionsObject(options)) return this.#handleNonOptions(method, options)
+    if (method === 'rateLimit' || typeof (options as BareDurations).ttl === 'number')
+      this.#warnOfSeconds(method, options)
     checkSignal((options as { readonly signal?: unknown }).signal)
     return options
+  }
+
+  /**
+   * Warns of a number of milliseconds that is far more likely to mean seconds. A time to live has to repeat, because a
+   * remaining time that the application passes on has such a value now and then.
+   */
+  #warnOfSeconds(method: Method, { ttl, window, blockFor }: BareDurations): void {
+    const isRepeated = ttl === this.#lastTtl
+    this.#lastTtl = ttl ?? this.#lastTtl
+    if (method !== 'rateLimit' && !(isRepeated && USUAL_SECONDS.has(ttl))) return
+    const suspect = Object.entries(method === 'rateLimit' ? { window, blockFor } : { ttl }).find(
+      ([, ms]) => typeof ms === 'number' && (ms < 100 || USUAL_SECONDS.has(ms)),
+    )
+    if (suspect === undefined) return
+    const [name, ms] = suspect
+    this.#warnings.warn(
+      `${method} takes ${name}: ${ms} as ${ms} milliseconds: write '${ms}s' for seconds, or '${ms}ms' if that is meant`,
+      `seconds ${name}`,
+    )
   }
 
   /** Handles an argument that is not an options object: a write throws, and a read warns. */

@@ -46,9 +46,8 @@ export function update(
         'update needs a function of the current value: update(key, (value) => …, options)',
       )
     if (hasStore)
-      throw new CacheError(
-        'UNSUPPORTED',
-        'update cannot change the rows of a store: change the row in a transaction of the database, and call evict',
+      throw invalidArgument(
+        `the entries of the region ${calls.region.name} are copies of rows in a database: change the row in a transaction of the database, and call evict`,
       )
     if (options?.signal?.aborted === true) throw signalError(options.signal.reason)
     const { core } = calls

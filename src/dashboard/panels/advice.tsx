@@ -23,6 +23,10 @@ export function Advice(): JSX.Element {
           {rows.map((advice) => (
             <Curve key={advice.region} {...advice} />
           ))}
+          <p class="muted">
+            These ratios cover the recent reads that reached the nodes. A region's own hit ratio can differ,
+            because it covers another period and includes near caches.
+          </p>
         </div>
       ) : (
         <p class="empty">{rows === undefined ? 'Loading …' : 'No region was read lately.'}</p>

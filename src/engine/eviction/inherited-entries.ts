@@ -20,6 +20,8 @@ export class InheritedEntries {
   readonly #roundingMs: (e: EntryIndex) => number
   /** The list with the oldest first entry comes last. */
   readonly #lists: EntryList[] = []
+  /** The same for the entries that a policy wants to evict first, because nobody is known to have used them. */
+  readonly #unusedLists: EntryList[] = []
   /** Maps the first and the last entry of each list to that list. */
   readonly #byEnd = new Map<EntryIndex, EntryList>()
 
@@ -31,19 +33,28 @@ export class InheritedEntries {
 
   /** The oldest inherited entry, or NIL if there are no inherited entries. */
   get oldest(): EntryIndex {
-    return this.#lists.at(-1)?.first ?? NIL
+    const first = this.#lists.at(-1)?.first ?? NIL
+    return this.#unusedLists.length === 0 ? first : this.older(first, this.oldestUnused)
+  }
+
+  get oldestUnused(): EntryIndex {
+    return this.#unusedLists.at(-1)?.first ?? NIL
   }
 
   /** Returns the oldest inherited entry in the partitions that `isWanted` accepts, or NIL if there is no such entry. */
   oldestOf(isWanted: (e: EntryIndex) => boolean): EntryIndex {
-    return this.#lists.findLast(({ first }) => isWanted(first))?.first ?? NIL
+    const find = (lists: EntryList[]): EntryIndex =>
+      lists.findLast(({ first }) => isWanted(first))?.first ?? NIL
+    return this.#unusedLists.length === 0
+      ? find(this.#lists)
+      : this.older(find(this.#lists), find(this.#unusedLists))
   }
 
   /** @param entries a batch of entries of a single partition, the oldest first */
-  add(entries: readonly EntryIndex[]): void {
+  add(entries: readonly EntryIndex[], areUnused = false): void {
     const list = new EntryList(this.#table)
     for (const e of entries) list.append(e)
-    this.#register(list, true)
+    this.#register(list, areUnused ? this.#unusedLists : this.#lists)
   }
 
   /**
@@ -62,8 +73,13 @@ export class InheritedEntries {
     const wasFirst = list.first === e
     list.remove(e)
     this.#byEnd.delete(e)
-    if (wasFirst) this.#lists.splice(this.#lists.lastIndexOf(list), 1)
-    this.#register(list, wasFirst)
+    const lists = !wasFirst
+      ? undefined
+      : this.#unusedLists.lastIndexOf(list) < 0
+        ? this.#lists
+        : this.#unusedLists
+    lists?.splice(lists.lastIndexOf(list), 1)
+    this.#register(list, lists)
   }
 
   /** Returns whether `a` is older than `b`. Ties are broken by entry number. */
@@ -83,20 +99,20 @@ export class InheritedEntries {
   }
 
   *[Symbol.iterator](): Generator<EntryIndex> {
-    for (const list of [...this.#lists]) yield* list
+    for (const list of [...this.#unusedLists, ...this.#lists]) yield* list
   }
 
-  /** Records the ends of the list, unless it is empty. With `needsPlace`, also sorts it in among the others. */
-  #register(list: EntryList, needsPlace: boolean): void {
+  /** Records the ends of the list, unless it is empty. It also sorts the list into `lists`, if they are given. */
+  #register(list: EntryList, lists: EntryList[] | undefined): void {
     if (list.first === NIL) return
     this.#byEnd.set(list.first, list).set(list.last, list)
-    if (!needsPlace) return
-    let [low, high] = [0, this.#lists.length]
+    if (lists === undefined) return
+    let [low, high] = [0, lists.length]
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (this.isOlder(list.first, (this.#lists[middle] as EntryList).first)) low = middle + 1
+      if (this.isOlder(list.first, (lists[middle] as EntryList).first)) low = middle + 1
       else high = middle
     }
-    this.#lists.splice(low, 0, list)
+    lists.splice(low, 0, list)
   }
 }

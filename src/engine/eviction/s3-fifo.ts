@@ -8,8 +8,8 @@
  *   when the next entry arrives, so that a write never evicts its own entry while other entries exist.
  * - Queue sizes are fractions of the region's size at the time of eviction. That size is the region's capacity,
  *   whichever limit determines it.
- * - Only entries that have earned the main queue get a time of last use (use-times.ts). So a new primary puts those
- *   without a time into the small queue. The others count as added to the main queue when the first of them arrived.
+ * - Only entries that have earned the main queue get a time of last use (use-times.ts). So a new primary treats those
+ *   without a time as part of the small queue, in the order of their writes. The others count as added to the main queue when the first of them arrived.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
@@ -72,7 +72,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     // If no entry has a time, the times may be missing, and all entries get the benefit of the doubt.
     const hasTimes = entries.some((e) => this.#table.lastUse(e) !== 0)
     const isSmall = (e: EntryIndex): boolean => hasTimes && this.#table.lastUse(e) === 0
-    for (const e of entries) if (isSmall(e)) this.#small.append(e)
+    this.#parts.inherited.add(entries.filter(isSmall), true)
     this.#parts.inherited.add(entries.filter((e) => !isSmall(e)))
   }
 
@@ -85,7 +85,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     const queue = queueOf(table, e)
     if (queue === QueueId.none) {
       this.removed(e)
-      this.#main.append(e, 1)
+      ;(queueOf(table, e) === QueueId.small ? this.#small : this.#main).append(e, 1)
     } else if (usesOf(table, e) < USES_MAX) mark(table, e, queue, usesOf(table, e) + 1)
     this.#noteIfMain(e)
   }
@@ -97,8 +97,10 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     else if (queue === QueueId.small) this.#small.remove(e)
     else if (queue === QueueId.main) this.#main.remove(e)
     else {
-      this.#parts.inherited.remove(e, this.#parts.list)
-      mark(table, e, QueueId.main, 0)
+      const { inherited, list } = this.#parts
+      const isSmall = table.lastUse(e) === 0 && inherited.oldestUnused !== NIL
+      inherited.remove(e, list)
+      mark(table, e, isSmall ? QueueId.small : QueueId.main, 0)
     }
     if (e === this.#smallQueueVictim) this.#ghosts.add(table.hash(e), this.#ghostsMax)
     this.#smallQueueVictim = NIL
@@ -107,7 +109,9 @@ export class S3FifoPolicy implements ReplaceablePolicy {
   victim(helps?: IsUsefulVictim): EntryIndex {
     const { inherited } = this.#parts
     const isMainEmpty = this.#main.first === NIL && inherited.oldest === NIL
-    this.#smallQueueVictim = isMainEmpty || this.#isSmallFull ? this.#fromSmall() : NIL
+    const unused = inherited.oldestUnused
+    if (unused !== NIL) this.#smallQueueVictim = inherited.older(unused, this.#fromSmall())
+    else this.#smallQueueVictim = isMainEmpty || this.#isSmallFull ? this.#fromSmall() : NIL
     // NIL is 0, so `||` selects the first candidate that exists.
     return (
       this.#smallQueueVictim || this.#fromMain(helps) || inherited.oldest || this.#small.first || this.#newest

@@ -13,14 +13,12 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, sendFrame } from '../../wire/frames.ts'
 import { NO_CHANNEL, Signal, writeMessageStart } from '../../wire/messages.ts'
 import type { FrameStream } from '../../wire/transport.ts'
-import type { SharedMessage } from './shared-messages.ts'
+import { ENTRY_OVERHEAD_BYTES, type SharedMessage } from './shared-messages.ts'
 
 /** The most bytes of messages that may wait for one client. */
 const OUTBOX_BYTES_MAX = 4 * 1024 * 1024
 /** A client may queue this many bytes even if others have used up the budget, unless it lags while memory is short. */
 const GUARANTEED_BYTES = 128 * 1024
-/** The memory that a waiting message takes besides its own bytes. */
-const ENTRY_OVERHEAD_BYTES = 64
 /** A frame is closed when its body reaches this size, in bytes. */
 const FRAME_BYTES_TARGET = 48 * 1024
 const PIECE_BYTES = 64 * 1024
@@ -86,7 +84,6 @@ export class MessageOutbox implements Holder {
   /** Queues a message. If there is no room, it is lost for this subscription. */
   add(subscription: StreamSubscription, message: SharedMessage): void {
     if (this.#isClosed) return
-    const { budget } = this.#share
     const queuedBytes = this.#queuedBytes + message.bytes.length + ENTRY_OVERHEAD_BYTES
     if (queuedBytes > ALLOWANCE_BYTES && queuedBytes > this.#bytesMax()) {
       this.lose(subscription)
@@ -96,7 +93,6 @@ export class MessageOutbox implements Holder {
     this.#queue.push({ subscription, message, lost: 0 })
     message.retain(this.#isBlocked)
     this.#queuedBytes = queuedBytes
-    budget.messageBytes += ENTRY_OVERHEAD_BYTES
     this.#flushSoon()
   }
 
@@ -131,7 +127,7 @@ export class MessageOutbox implements Holder {
   close(): void {
     this.#isClosed = true
     this.#share.remove(this)
-    for (const { message } of this.#queue) if (message !== undefined) this.#release(message)
+    for (const { message } of this.#queue) message?.release()
     this.#queue = []
     this.#subscriptionsWithLoss.clear()
   }
@@ -140,12 +136,6 @@ export class MessageOutbox implements Holder {
     const { budget } = this.#share
     if (budget.messageBytes <= budget.messageBytesMax) return OUTBOX_BYTES_MAX
     return this.#isBlocked && budget.isOverdrawn ? ALLOWANCE_BYTES : GUARANTEED_BYTES
-  }
-
-  #release(message: SharedMessage): void {
-    this.#queuedBytes -= message.bytes.length + ENTRY_OVERHEAD_BYTES
-    this.#share.budget.messageBytes -= ENTRY_OVERHEAD_BYTES
-    message.release()
   }
 
   /** Queues the number of lost messages, in the place where they are missing. */
@@ -195,7 +185,9 @@ export class MessageOutbox implements Holder {
         if (message !== undefined) writer.raw(message.bytes)
       } else if (!this.#writePiece(message, isCongested ? CONGESTED_BYTES : PIECE_BYTES)) break
       next++
-      if (message !== undefined) this.#release(message)
+      if (message === undefined) continue
+      this.#queuedBytes -= message.bytes.length + ENTRY_OVERHEAD_BYTES
+      message.release()
     }
     const isEmpty = this.#awaitsRoom && next === first
     this.#isBlocked = isEmpty || !sendFrame(this.#stream, writer) || this.#awaitsRoom

@@ -11,6 +11,9 @@ import { MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
 /** However short memory is, a subscriber can get this many of the largest messages in a burst. */
 const LARGE_BYTES_MIN = 4 * MESSAGE_BYTES_MAX
 
+/** The memory that a waiting message takes for each subscriber, besides its own bytes. */
+export const ENTRY_OVERHEAD_BYTES = 64
+
 export class SharedMessage {
   /** The encoded message. That of a large message ends before its value. */
   bytes: Uint8Array
@@ -25,16 +28,18 @@ export class SharedMessage {
     this.bytes = bytes
     this.isLarge = value !== undefined
     this.value = value
-    all.budget.messageBytes += bytes.length
+    all.budget.messageBytes += bytes.length + ENTRY_OVERHEAD_BYTES
   }
 
   /** @param waitsLong whether to copy the message out of a buffer that it shares, so that the buffer can be freed */
   retain(waitsLong: boolean): void {
     this.#references++
+    this.#all.budget.messageBytes += ENTRY_OVERHEAD_BYTES
     if (waitsLong && this.bytes.length < this.bytes.buffer.byteLength) this.bytes = this.bytes.slice()
   }
 
   release(): void {
+    this.#all.budget.messageBytes -= ENTRY_OVERHEAD_BYTES
     if (--this.#references > 0) return
     this.#all.budget.messageBytes -= this.bytes.length
     if (this.isLarge) this.#all.drop(this)

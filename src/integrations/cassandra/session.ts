@@ -10,6 +10,7 @@ import { Slots } from '../stores/slots.ts'
 import {
   misconfigured,
   missingDriver,
+  outdatedDriver,
   storeClosed,
   storeFailed,
   unlessAborted,
@@ -172,6 +173,8 @@ export class Session {
     const { default: driver } = await import('cassandra-driver').catch((cause: unknown) => {
       throw missingDriver(this.#place, 'cassandra-driver', cause)
     })
+    if (Number.parseInt(String(Reflect.get(driver, 'version')), 10) < 4)
+      throw outdatedDriver(this.#place, 'cassandra-driver', '4.7')
     const client = new driver.Client({
       ...settings,
       // Reconnect within 2 s. By default the driver waits up to ten minutes before it tries a node again.

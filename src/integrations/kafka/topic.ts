@@ -10,7 +10,7 @@ import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import { xxh32 } from '../../kernel/hash.ts'
 import { integerBetween } from '../../kernel/random.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
-import { missingDriver, unlessAborted } from '../stores/store-calls.ts'
+import { missingDriver, outdatedDriver, unlessAborted } from '../stores/store-calls.ts'
 import { Client, closeClient } from './client.ts'
 import type { KafkaOptions } from './options.ts'
 
@@ -78,6 +78,7 @@ export class Topic {
     const library = await import('@platformatic/kafka').catch((cause: unknown) => {
       throw missingDriver('ringcache/kafka', '@platformatic/kafka', cause)
     })
+    if (!('GroupTypes' in library)) throw outdatedDriver('ringcache/kafka', '@platformatic/kafka', '2.15')
     return new Topic(library, options)
   }
 

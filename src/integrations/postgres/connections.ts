@@ -20,6 +20,7 @@ import { Slots } from '../stores/slots.ts'
 import {
   misconfigured,
   missingDriver,
+  outdatedDriver,
   storeClosed,
   storeFailed,
   unlessAborted,
@@ -186,14 +187,17 @@ export class Connections {
     const source = this.#source
     if (typeof source !== 'string') return source
     this.#own ??= import('pg').then(
-      ({ default: pg }) =>
-        new pg.Pool({
+      ({ default: pg }) => {
+        // Version 7 has no such class, and never connects on current versions of Node.js.
+        if (pg.DatabaseError === undefined) throw outdatedDriver(this.#place, 'pg', '8.11')
+        return new pg.Pool({
           connectionString: source,
           max: CONNECTIONS_MAX,
           connectionTimeoutMillis: CONNECT_TIMEOUT_MS,
           query_timeout: QUERY_TIMEOUT_MS,
           allowExitOnIdle: true,
-        }).on('error', ignore),
+        }).on('error', ignore)
+      },
       (cause: unknown) => {
         this.#own = undefined
         throw missingDriver(this.#place, 'pg', cause)

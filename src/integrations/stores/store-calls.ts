@@ -61,6 +61,14 @@ export function misconfigured(place: string, problem: string, cause?: unknown): 
   return new CacheError('CONFIGURATION', `${place}: ${problem}`, { cause })
 }
 
+/** Optional packages are declared without versions, so npm may have given the application one that is too old. */
+export function outdatedDriver(place: string, driver: string, version: string): CacheError {
+  return misconfigured(
+    place,
+    `the package ${driver} is older than ${version}; run \`npm install ${driver}@latest\``,
+  )
+}
+
 export function missingDriver(place: string, driver: string, cause: unknown): CacheError {
   return misconfigured(
     place,

@@ -98,6 +98,7 @@ export class ConnectionBudget {
   /** The bytes of published messages and of changes that wait for their receivers. */
   messageBytes = 0
   connectionCount = 0
+  isCongested = false
   /** The memory of the writes that wait for their replicas. They leave without the help of any client. */
   #writeBytes = 0
   readonly #ports: ConnectionBudgetPorts
@@ -115,10 +116,6 @@ export class ConnectionBudget {
     this.#ports = ports
     this.#queuesBytes = Math.max(QUEUES_BYTES, ports.creditBytes)
     this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
-  }
-
-  get isCongested(): boolean {
-    return this.heldBytes > this.#queuesBytes
   }
 
   /** How many bytes of messages may wait for all clients together. */
@@ -159,11 +156,12 @@ export class ConnectionBudget {
 
   /** Only `ConnectionShare` calls this method and the next. */
   record(share: ConnectionShare, bytes: number): void {
-    const change = countedBytes(bytes) - countedBytes(share.bytes)
+    const change = bytes === share.bytes ? 0 : countedBytes(bytes) - countedBytes(share.bytes)
     share.bytes = bytes
     if (share.holders.length === 0) this.#waiting.delete(share)
     if (change === 0) return
     this.heldBytes += change
+    this.isCongested = this.heldBytes > this.#queuesBytes
     if (bytes > ALLOWANCE_BYTES) this.#large.add(share)
     else this.#large.delete(share)
     if (change < 0) this.#wakeSoon()

@@ -22,6 +22,8 @@ export interface ConditionReport {
 export interface RefusingProxy {
   readonly host: string
   readonly commands: readonly string[]
+  /** The latest error of one of them. */
+  readonly reason?: string | undefined
 }
 
 /** The report of each node, by node id. */
@@ -56,12 +58,13 @@ export function checkProxies(reports: ConditionReports): Finding[] {
   const all = [...reports.values()].flatMap(({ proxies = [] }) => proxies)
   const hosts = [...new Set(all.map(({ host }) => host))].sort()
   const commands = [...new Set(all.flatMap((proxy) => proxy.commands))].sort()
+  const reason = all.find((proxy) => proxy.reason !== undefined)?.reason
   const listed = (names: string[]): string =>
     names.slice(0, NAMES_MAX).join(', ') + (names.length > NAMES_MAX ? ' and others' : '')
   return findingIfAny(
     'commands-refused',
     hosts.length,
-    `the Redis proxy on ${listed(hosts)} keeps refusing ${listed(commands.map((name) => name.toUpperCase()))}`,
+    `the Redis proxy on ${listed(hosts)} keeps refusing ${listed(commands.map((name) => name.toUpperCase()))}${reason === undefined ? '' : ` (${reason})`}`,
     "the application may hide these errors, so read the proxy's log, and change the application or keep Redis for this use",
   )
 }

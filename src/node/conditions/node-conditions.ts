@@ -38,7 +38,9 @@ const CONDITION_TOPIC: Topic<{ probe: boolean }, ConditionReport> = {
     duplicates: is.listOf(is.recordOf({ nodeId: is.text, addresses: is.texts })),
     unheard: is.texts,
     unsteady: is.texts,
-    proxies: is.optional(is.listOf(is.recordOf({ host: is.text, commands: is.texts }))),
+    proxies: is.optional(
+      is.listOf(is.recordOf({ host: is.text, commands: is.texts, reason: is.optional(is.text) })),
+    ),
   },
 }
 const PROXIES_MAX = 100

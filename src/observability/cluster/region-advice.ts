@@ -74,7 +74,7 @@ function whySampleIsTooSmall(curves: readonly HitCurveMessage[]): string | undef
   const sampledReads = Math.round(sumOf(curves, 'sampledReads'))
   if (sumOf(curves, 'reads') < 0.5) return undefined
   if (sampledReads < SAMPLED_READS_MIN)
-    return `Too few recent reads for an estimate: ${countText(sampledReads)} were sampled, and it takes ${countText(SAMPLED_READS_MIN)}.`
+    return `Too few recent reads for an estimate: the sample has ${countText(sampledReads)}, and it takes ${countText(SAMPLED_READS_MIN)}.`
   const isNoisy = curves.some(({ rate, limit }) => rate < 1 && limit !== 'none')
   return isNoisy && sumOf(curves, 'sampledKeys') < SAMPLED_KEYS_MIN
     ? 'Too few keys are sampled for an estimate: the region is very small for its load.'

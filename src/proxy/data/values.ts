@@ -7,7 +7,7 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
-import { ValueCodec, type ValueCodecOptions } from '../../client/codecs/value-codec.ts'
+import { JSON_ABSENCE, ValueCodec, type ValueCodecOptions } from '../../client/codecs/value-codec.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { Codec } from '../../wire/operations.ts'
 import { Refusal } from '../resp/errors.ts'
@@ -104,7 +104,7 @@ export function bytesOf(value: Value): Binary {
   if (value instanceof PackedNumber) return value.text
   if (value instanceof Hash) throw wrongType()
   refuseEncrypted(value)
-  return asBuffer(value.bytes).toString('latin1')
+  return value.codec === JSON_ABSENCE ? 'null' : asBuffer(value.bytes).toString('latin1')
 }
 
 export function wrongType(): ReplyError {

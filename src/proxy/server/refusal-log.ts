@@ -23,6 +23,7 @@ const REFUSED_BY_CLUSTER =
  * refusals with the same cause count as duplicates.
  */
 const DETAILS = /(?<!support )'[^' ]*'|"[^"]*"|\d+/g
+const QUOTED = /(?<!support )(?<!\w)'.*'|".*"/g
 const TEXT_BYTES_MAX = 512
 /** Clients and monitoring tools try these commands to learn about the server, and do without them. */
 const PROBES =
@@ -32,6 +33,7 @@ const PERSISTENT_COUNT = 3
 const FORGET_MINUTES = 10
 
 export class RefusalLog {
+  #lastReason: { readonly command: string; readonly text: string } | undefined
   readonly #metrics: ProxyMetrics
   readonly #warn: (message: string) => void
   /** The reasons that were logged, by command. */
@@ -48,6 +50,12 @@ export class RefusalLog {
     return [...this.#recent].flatMap(([command, { count }]) => (count >= PERSISTENT_COUNT ? command : []))
   }
 
+  /** Why the latest of these commands was refused. */
+  get reason(): string | undefined {
+    const last = this.#lastReason
+    return last && this.#recent.has(last.command) ? `${last.command.toUpperCase()}: ${last.text}` : undefined
+  }
+
   /**
    * Counts and logs a refused command. Outages are ignored, and so are errors that Redis would also return.
    * @param name the command's name in lower case
@@ -61,6 +69,12 @@ export class RefusalLog {
       this.#recent.set(command, { count: (this.#recent.get(command)?.count ?? 0) + 1, idleMinutes: 0 })
     const reasons = this.#logged.get(command) ?? new Set()
     const text = error.message.slice(0, TEXT_BYTES_MAX).replace(/[^ -~]/g, '?')
+    // Operators who may not read keys see this text, so it has none.
+    if ((this.#recent.get(command)?.count ?? 0) >= PERSISTENT_COUNT)
+      this.#lastReason = {
+        command,
+        text: text.replace(QUOTED, '...').replace(/^[A-Z]+ (unknown command \.{3}: )?/, ''),
+      }
     const reason = command === OTHER ? text : text.replace(DETAILS, '').toLowerCase()
     if (reasons.has(reason) || reasons.size >= REFUSAL_REASONS_MAX) return
     this.#logged.set(command, reasons.add(reason))

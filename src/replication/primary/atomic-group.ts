@@ -38,6 +38,7 @@ export interface AtomicParts extends NodeState {
   readonly uncompress: Uncompress
   readonly limits: WriteLimits
   readonly features: PrimaryPorts
+  read(regionId: number, isHit: boolean): void
 }
 
 export class AtomicGroup {
@@ -60,6 +61,19 @@ export class AtomicGroup {
   constructor(parts: AtomicParts) {
     this.#parts = parts
     this.#keys = new KeyWrites(parts)
+  }
+
+  /** Returns the entries that the members of a group name, in any state. */
+  *storedEntries({ replica, op: group, body }: Write): Generator<EntryIndex> {
+    const { engine } = this.#parts
+    const [r, op] = [new ByteReader(body, group.valueStart, group.valueEnd), new Operation()]
+    for (let left = Math.min(group.count, ATOMIC_MEMBERS_MAX); left > 0; left--) {
+      readAtomicMember(r, op)
+      if (this.#parts.regions.get(op.regionId) === undefined) return
+      const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
+      const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+      if (entry !== NO_ENTRY) yield entry
+    }
   }
 
   /**
@@ -320,6 +334,7 @@ export class AtomicGroup {
       return isMet
     }
     if (found === undefined) {
+      if (this.#isSingleWrite) this.#parts.read(op.regionId, false)
       results.uint8(Status.absent)
       return true
     }
@@ -337,6 +352,7 @@ export class AtomicGroup {
       results.varint(bytes)
       return false
     }
+    if (this.#isSingleWrite) this.#parts.read(op.regionId, true)
     results.uint8(Status.ok)
     // A client can store any bytes under the counter codec, and nobody could decode them as a counter.
     results.uint8(codec === Codec.counter && bytes !== Float64Array.BYTES_PER_ELEMENT ? Codec.bytes : codec)

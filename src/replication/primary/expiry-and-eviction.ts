@@ -70,6 +70,20 @@ export class ExpiryAndEviction {
   }
 
   /**
+   * Removes the entry if its time is over. A write calls this first, since a watch would otherwise never see that expiry.
+   * @returns whether it was removed
+   */
+  expireIfDue(entry: EntryIndex, nowMs: number): boolean {
+    const { engine } = this.#parts
+    const expiresAtMs = engine.expiresAtMs(entry)
+    if (expiresAtMs === 0 || expiresAtMs > nowMs) return false
+    const regionId = engine.regionId(entry)
+    this.#remove(entry, EffectKind.expired)
+    this.#parts.removed(regionId, 'expired')
+    return true
+  }
+
+  /**
    * Removes entries of one partition that were written before `beforeMs`: one page of its index, in hash order.
    * @param beforeMs a time by the wall clock of this node
    * @param includesRegion whether entries of a region are included

@@ -84,8 +84,14 @@ export class WriteDecider {
       return
     }
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const storedEntry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+    let storedEntry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     const freshness = storedEntry === NO_ENTRY ? Freshness.gone : engine.freshness(storedEntry, nowMs)
+    if (
+      freshness === Freshness.gone &&
+      storedEntry !== NO_ENTRY &&
+      this.#parts.expiryAndEviction.expireIfDue(storedEntry, nowMs)
+    )
+      storedEntry = NO_ENTRY
     // Atomic groups and imports check the roles for each of their keys themselves.
     const hasSingleKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
     if (hasSingleKey && isReservedForOthers(engine, storedEntry, op.roles, nowMs)) {
@@ -283,7 +289,10 @@ export class WriteDecider {
 
   #decideAtomicGroup(write: Write): void {
     const { replica, outcome } = write
-    const { atomic } = this.#parts
+    const { atomic, expiryAndEviction } = this.#parts
+    // This reads the group twice, so it is done only where a watch could miss the expiry.
+    if (replica.lastWatchedMs > Number.NEGATIVE_INFINITY)
+      for (const entry of atomic.storedEntries(write)) expiryAndEviction.expireIfDue(entry, write.nowMs)
     const failedCheckIndex = atomic.decide(write)
     const w = this.#newEffect()
     if (failedCheckIndex >= 0) {

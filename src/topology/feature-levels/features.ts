@@ -128,6 +128,8 @@ const LEVEL_OF = {
   subscriberHandover: 10,
   /** A primary may ask its followers to compare a short slice of entries (`isShort` of the frame VERIFY). */
   shortVerify: 10,
+  /** The topology and the votes in a node's data directory have checksums (consensus/consensus-store.ts). */
+  checksums: 11,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

@@ -68,3 +68,31 @@ it('the result of ttl() can be passed as the ttl option under any compiler setti
   await run(cache.set('a', 1, { ttl: await run(cache.ttl('a')) }))
   expect(await run(cache.ttl('a'))).toBe(Number.POSITIVE_INFINITY)
 })
+
+it('a call that takes a function infers its result, also if the function takes its context', async () => {
+  const { cache, run } = await open()
+  const find = async (_signal?: AbortSignal): Promise<User> => ({ name: 'Ada' })
+  const results = await run(
+    Promise.all([
+      cache.getOrSet('plain', () => find()),
+      cache.getOrSet('signal', ({ signal }) => find(signal)),
+      cache.getOrSet<User>('previous', ({ previous }) => previous?.value ?? find()),
+      cache.wrap(async (_id: number) => find(), { key: (id) => `wrapped:${id}` })(1),
+      cache.withLock('lock', (lock) => find(lock.signal)),
+    ]),
+  )
+  expectTypeOf(results).toEqualTypeOf<[User, User, User, User, User]>()
+  expect(results.map(({ name }) => name)).toEqual(Array(5).fill('Ada'))
+
+  const skipped = await run(cache.getOrSet('skip', async ({ key, skip }) => (key ? skip() : find())))
+  expectTypeOf(skipped).toEqualTypeOf<User | undefined>()
+  const many = await run(
+    cache.getOrSetMany(['many'], (keys, { signal }) => Promise.all(keys.map(() => find(signal)))),
+  )
+  expectTypeOf(many).toEqualTypeOf<User[]>()
+  const typed = await run(
+    cache.region<User | null>('sessions').getOrSet('none', ({ previous }) => previous?.value ?? null),
+  )
+  expectTypeOf(typed).toEqualTypeOf<User | null>()
+  expect([skipped, many, typed]).toEqual([undefined, [{ name: 'Ada' }], null])
+})

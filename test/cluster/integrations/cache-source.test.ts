@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { type CacheOrOptions, CacheSource } from '../../../src/integrations/cache-source.ts'
@@ -39,6 +39,17 @@ describe('CacheSource', () => {
     await expect(source.cache()).resolves.toBeDefined()
     await source.close()
   })
+
+  it.each([{ url: 'redis://cache' }, { nodes: [undefined] }])(
+    'warns once of the wrong options %j',
+    async (options) => {
+      const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+      onTestFinished(() => warn.mockRestore())
+      const source = new CacheSource(options as never, `the store with ${Object.keys(options)}`)
+      for (let i = 0; i < 3; i++) await expect(source.cache()).rejects.toThrow()
+      expect(warn.mock.calls.filter(([text]) => String(text).includes('nothing is cached'))).toHaveLength(1)
+    },
+  )
 
   it('returns a cache even while no node answers', async () => {
     const silent = createServer((socket) => void socket.destroy()).listen(0, '127.0.0.1')

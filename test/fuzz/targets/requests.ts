@@ -79,6 +79,7 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.lock]: ['target', 'lock'],
   [Opcode.unlock]: ['target', 'lock'],
   [Opcode.extendLock]: ['target', 'lock'],
+  [Opcode.turn]: ['target', varint('token'), varint('leaseMs'), varint('windowMs')],
   [Opcode.locks]: [...PLACE, varint('count')],
   [Opcode.invalidateTags]: [...SEARCHED, varint('graceMs'), 'tags'],
   [Opcode.findPattern]: [...SEARCHED, 'pattern'],

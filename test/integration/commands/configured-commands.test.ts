@@ -3,10 +3,12 @@
  * `cluster apply` changes the cluster to match the file.
  */
 
+import dns from 'node:dns/promises'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { stringify } from 'yaml'
+import { connectAdmin } from '../../../src/admin/connect.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
@@ -170,4 +172,22 @@ describe('cluster apply', () => {
       stderr: expect.stringContaining('leave out --since'),
     })
   })
+})
+
+it.each(['', ' '])('variables with the value "%s" count as unset', async (blank) => {
+  const file = join(folder, 'token')
+  writeFileSync(file, TOKENS.admin)
+  const variables = { RINGCACHE_ADDRESS: blank, RINGCACHE_TOKEN: blank, RINGCACHE_TOKEN_FILE: file }
+  expect(await ringcache('status', {}, variables)).toMatchObject({ code: 0, stderr: '' })
+})
+
+it('a command asks DNS for no TXT record, since that query would keep the process alive', async () => {
+  const resolveTxt = vi.spyOn(dns.Resolver.prototype, 'resolveTxt').mockResolvedValue([])
+  await using admin = await connectAdmin({
+    ...PATIENT,
+    nodes: [`localhost:${PORT}`],
+    auth: { token: TOKENS.admin },
+  })
+  await admin.getDistribution()
+  expect(resolveTxt).not.toHaveBeenCalled()
 })

@@ -1,8 +1,11 @@
 /** Tests `ringcache key` and `region clear` against real nodes. */
 
+import { once } from 'node:events'
+import { connect as dial } from 'node:net'
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
+import { startProxy } from '../../../src/proxy/start.ts'
 import { withConnectionOptions } from '../../harness/run-command.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
@@ -231,4 +234,14 @@ it('`tag invalidate` removes the tagged entries, or marks them stale with --stal
   })
   expect(await cache.mget(['a', 'b', 'c'])).toEqual([undefined, undefined, 'c'])
   expect(await cache.mget(['a', 'b'], { allowStale: true })).toEqual([undefined, 'b'])
+})
+
+it('`key get` shows a hash of the Redis proxy', async () => {
+  const options = { ...PATIENT, nodes: cluster.addresses, databases: { 0: 'default' } }
+  await using proxy = await startProxy({ ...options, listen: '127.0.0.1:0' })
+  const socket = dial(proxy.port, '127.0.0.1')
+  socket.write('HSET session:1 user ada\r\n')
+  await once(socket, 'data')
+  socket.destroy()
+  expect(JSON.parse((await ringcache(['key', 'get', 'session:1'])).stdout)).toEqual({ user: 'ada' })
 })

@@ -5,6 +5,7 @@
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
+import { avro } from '../../../src/integrations/avro.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 
 async function start(options?: ConnectOptions) {
@@ -91,4 +92,61 @@ it('time.advance accepts a duration such as "1h", and rejects text that is not a
   await time.advance('1h')
   expect(time.monotonicMs() - startMs).toBeCloseTo(3_600_000)
   expect(() => time.advance('soon' as '1h')).toThrow(expect.objectContaining({ code: 'INVALID_ARGUMENT' }))
+})
+
+it.each<[string, ConnectOptions['serializer']]>([
+  ['MessagePack', 'msgpack'],
+  ['JSON', 'json'],
+  ['Avro', avro('string')],
+  ['a serializer of the user', { encode: (text) => Buffer.from(text as string), decode: String }],
+])('negativeTtl remembers that nothing was found, with %s', async (_, serializer) => {
+  const { cluster, cache, warnings } = await start(serializer && { serializer })
+  const load = vi.fn(() => undefined)
+  const options = { negativeTtl: '10s' } as const
+  for (let i = 0; i < 3; i++) {
+    expect(await cluster.run(cache.getOrSet('one', load, options))).toBeUndefined()
+    expect(await cluster.run(cache.getOrSetMany(['many'], () => [load()], options))).toEqual([undefined])
+  }
+  expect(load).toHaveBeenCalledTimes(2)
+  expect(warnings).toEqual([])
+})
+
+it('set accepts the remaining time of an entry, also in its last millisecond', async () => {
+  const { cluster, cache } = await start()
+  for (let round = 0; round < 20; round++) {
+    await cluster.run(cache.set('k', 1, { ttl: 20 }))
+    for (;;) {
+      const [ttl, entry] = await cluster.run(Promise.all([cache.ttl('k'), cache.getEntry('k')]))
+      if (!ttl || !entry?.ttlRemaining) break
+      await cluster.run(Promise.all([ttl, entry.ttlRemaining].map((ms) => cache.set('copy', 1, { ttl: ms }))))
+    }
+  }
+  expect(await cluster.run(cache.has('k'))).toBe(false)
+})
+
+it('the client warns once of a bare number that probably means seconds', async () => {
+  const { cluster, cache, warnings } = await start()
+  for (const window of [60_000, '60ms'] as const)
+    await cluster.run(cache.rateLimit(`${window}`, { limit: 5, window }))
+  for (const ttl of [61, 60, 59]) await cluster.run(cache.set('k', 1, { ttl }))
+  expect(warnings).toEqual([])
+  for (let i = 0; i < 3; i++) {
+    await cluster.run(cache.rateLimit('login', { limit: 5, window: 60 }))
+    await cluster.run(cache.set('k', 1, { ttl: 3600 }))
+  }
+  expect(warnings).toEqual(["'60s'", "'3600s'"].map((text) => expect.stringContaining(text)))
+})
+
+it('getOrSet explains the order of its arguments', async () => {
+  const { cache } = await start()
+  await expect(cache.getOrSet('k', 60 as never, (() => 1) as never)).rejects.toThrow(
+    'the function before the options',
+  )
+})
+
+it.each(['getAndTouch', 'getAndDelete'] as const)('%s counts hits and misses', async (method) => {
+  const { cluster, cache } = await start()
+  await cluster.run(cache.set('a', 1, { ttl: '1h' }))
+  for (const key of ['a', 'b', 'c']) await cluster.run(cache[method](key))
+  expect(await cluster.run(cache.stats())).toMatchObject({ hits: 1, misses: 2 })
 })

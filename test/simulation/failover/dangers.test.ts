@@ -169,7 +169,9 @@ it('the check names a proxy that keeps refusing commands, but neither probes nor
   for (let i = 0; i < 5; i++)
     await cluster.run(redis.all('COMMAND DOCS', 'CLIENT TRACKING on', 'SADD tag key', 'SMEMBERS tag'))
   await cluster.time.advance(2000)
-  expect((await check())['commands-refused']).toMatch(/proxy on web-1 keeps refusing SADD, SMEMBERS[^,]/)
+  expect((await check())['commands-refused']).toMatch(
+    /proxy on web-1 keeps refusing SADD, SMEMBERS \(SMEMBERS: the ringcache proxy has no sets/,
+  )
   expect(metric(0, 'ringcache_proxies_refusing')).toBe(1)
   await cluster.time.advance(12 * 60_000)
   expect(await check()).not.toHaveProperty('commands-refused')

@@ -14,6 +14,8 @@ const failing = (query: Query) => () => query().then((name) => Promise.reject(ne
 /** Each call must end with the name of its own process. */
 const CALLS: Record<string, (cache: Cache, query: Query) => () => Promise<unknown>> = {
   'a loader that fails': (cache, query) => () => cache.getOrSet('k', failing(query)),
+  'a loader that aborts its own query': (cache, query) => () =>
+    cache.getOrSet('k', () => query().then((name) => Promise.reject(new DOMException(name, 'AbortError')))),
   'a loader that skips its value': (cache, query) => () =>
     cache.getOrSet('k', ({ skip }) => query().finally(skip)),
   'a value that cannot be stored': (cache, query) => {
@@ -42,13 +44,15 @@ async function start(makeCall: (cache: Cache, query: Query) => () => Promise<unk
   return { ...timed, loads, calls }
 }
 
-describe.for(Object.entries(CALLS))('with %s', ([, makeCall]) => {
+describe.for(Object.entries(CALLS))('with %s', ([name, makeCall]) => {
   it.for([
     ['at once', 0],
     ['steadily', 25],
   ] as const)('calls that arrive %s wait for three loads at most', async ([, intervalMs]) => {
     const { steadily, loads, calls } = await start(makeCall)
-    const { errors, slowestMs } = await steadily(10 * PROCESSES, intervalMs, async (i) => {
+    // After an AbortError, the next caller of the same process runs its own loader.
+    const count = name.includes('aborts') ? PROCESSES : 10 * PROCESSES
+    const { errors, slowestMs } = await steadily(count, intervalMs, async (i) => {
       expect(await calls[i % PROCESSES]?.().catch(String)).toContain(`app-${i % PROCESSES}`)
     })
     expect(errors).toEqual([])
@@ -64,6 +68,28 @@ it('after one failure, only one other process loads', async () => {
   )
   await cluster.run(Promise.allSettled(calls.map((call) => call())))
   expect(loads).toHaveLength(2)
+})
+
+it('calls that wait for a load without a lease get the value that another process has stored', async () => {
+  let count = 0
+  const { cluster, calls } = await start(
+    (cache, query) => () =>
+      cache.getOrSet('k', () =>
+        ++count === 4 ? new Promise<string>(() => {}) : count <= 2 ? failing(query)() : query(),
+      ),
+  )
+  let waiting = 0
+  for (let round = 0; round < 50; round++) {
+    for (const call of calls.slice(0, 4)) {
+      waiting++
+      void call()
+        .catch(String)
+        .then(() => waiting--)
+    }
+    await cluster.time.advance(20)
+  }
+  await cluster.time.advance(1000)
+  expect({ count, waiting }).toEqual({ count: 4, waiting: 1 })
 })
 
 it('callers that abort their loads do not count as failures', async () => {

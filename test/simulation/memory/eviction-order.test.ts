@@ -41,6 +41,29 @@ describe('a new primary', () => {
     },
   )
 
+  it.for(['lru', 's3-fifo'] as const)(
+    'of a %s region that was not full evicts old entries first',
+    async (policy) => {
+      const regions = [{ name: 'default', policy, maxEntries: 900 }]
+      const cluster = await ScriptedCluster.start({ nodes: 3, regions, node: { partitionCount: 12 } })
+      await cluster.fill(keysOf(100, 'popular'), 1)
+      for (let round = 0; round < 3; round++) await cluster.run(cluster.cache.mget(keysOf(100, 'popular')))
+      await cluster.fill(keysOf(450, 'old'), 1)
+      await cluster.time.advance(600_000)
+      await cluster.fill(keysOf(250, 'newer'), 1)
+      for (const node of cluster.nodes) {
+        await cluster.run(cluster.stopNode(node))
+        cluster.startNode(node)
+        await cluster.waitFor(() => cluster.isServing(), 30_000)
+        await cluster.time.advance(5000)
+      }
+      await cluster.fill(keysOf(350, 'newest'), 1)
+      expect(
+        await countPresent(cluster, [...keysOf(250, 'newer'), ...keysOf(350, 'newest')]),
+      ).toBeGreaterThan(580)
+    },
+  )
+
   it('keeps the old entries that it has read, while it has recent ones that it has not', async () => {
     const cluster = await start({ maxEntries: 200 })
     await fillWithPopular(cluster)

@@ -253,3 +253,15 @@ describe.runIf(isFull)('random clock jumps, crashes and restarts', () => {
     for (const entries of written) await entries.checkExpiry()
   })
 })
+
+it('a restarted node reports expiry times by its wall clock from its first moment on', async () => {
+  await start([0], {
+    node: { snapshots: { intervalMs: 5000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } },
+  })
+  node(0).host.jumpWallClock(8 * HOUR_MS)
+  await cluster.run(cache.set('k', 1, { ttl: HOUR_MS }))
+  await cluster.run(cluster.stopNode(node(0)))
+  cluster.startNode(node(0))
+  const { expiresAt = 0 } = (await cluster.run(cache.getEntry('k'))) ?? {}
+  expect((expiresAt - node(0).host.wallMs()) / HOUR_MS).toBeCloseTo(1, 1)
+})

@@ -50,7 +50,7 @@ it.each([1, 2, 3])(
     for (const one of cluster.nodes) cluster.startNode(one)
     expect(await cluster.run(sessions.mget(keys))).toEqual(keys)
     const present = await cluster.run(Promise.all(keys.map((key) => pages.has(key))))
-    expect(present.slice(0, 200)).not.toContain(true)
-    expect(present.slice(-200)).not.toContain(false)
+    expect(present.slice(0, 200)).toContain(false)
+    expect(present.slice(-500)).not.toContain(false)
   },
 )

@@ -149,6 +149,29 @@ describe('storing topologies that differ only in their partitions', () => {
     )
   })
 
+  it('from feature level 11 on, the store refuses any flipped bit, and still opens what an earlier level wrote', async () => {
+    const disk = new MemoryStore()
+    const store = await ConsensusStore.open(disk, new SeededRandom(1))
+    const reopen = async () => (await ConsensusStore.open(disk, new SeededRandom(2))).kept.topology
+    for (const [at, record] of history(6).entries()) {
+      const topology = { ...record, featureLevel: at < 3 ? 10 : 11 }
+      await store.saveRecord(topology, encode(topology), { sync: false })
+      await store.saveSlot({ slot: topology.epoch + 1, promised: ballot, accepted: undefined })
+      expect(await reopen()).toEqual(topology)
+    }
+    const stored = await disk.entries('register/')
+    expect(stored).toHaveLength(4)
+    for (const [key, value] of stored) {
+      for (let bit = 0; bit < value.length * 8; bit += sized(7, 1)) {
+        await disk.write([
+          { key, value: value.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit % 8)) : byte)) },
+        ])
+        await expect(reopen()).rejects.toMatchObject({ code: 'CONFIGURATION' })
+      }
+      await disk.write([{ key, value }])
+    }
+  })
+
   it('the store writes small deltas, and removes outdated deltas', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))

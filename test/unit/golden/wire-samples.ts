@@ -495,7 +495,11 @@ function replication(): Sample[] {
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
-    frame('REFUSED', encodeRefused(['sadd', 'srem']), decodeRefused, ['sadd', 'srem']),
+    frame('REFUSED', encodeRefused(['sadd', 'srem']), decodeRefused, { commands: ['sadd', 'srem'] }),
+    frame('REFUSED with a reason', encodeRefused(['eval'], 'EVAL: no'), decodeRefused, {
+      commands: ['eval'],
+      reason: 'EVAL: no',
+    }),
     frame('USES', finishFrame(used), (r) => r.varint() && readUses(r), uses),
     frame('MEMORY_QUOTA', encodeMemoryQuota(quota), decodeMemoryQuota, quota),
     frame('SYNC_HELD', finishFrame(held), listed, [

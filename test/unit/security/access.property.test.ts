@@ -154,6 +154,7 @@ function isAllowedByReference(
     case Opcode.extendLock:
       return onKey('write')
     case Opcode.fetch:
+    case Opcode.turn:
     case Opcode.rewrite:
     case Opcode.rewriteUploaded:
     case Opcode.increment:

@@ -41,7 +41,8 @@ export function getCommand(): Command {
       }
       const line = JSON.parse(new EntryLines().write(options.region, key, entry, true)) as object
       print(options, line, () => {
-        if ('value' in line) return shownJson(line.value)
+        const shown = 'value' in line ? line : new ReadableValues().show(entry.value)
+        if (shown !== undefined) return shownJson(shown.value)
         const { codec, bytes } = entry.value
         const reason =
           codec === Codec.encrypted

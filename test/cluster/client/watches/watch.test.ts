@@ -148,3 +148,25 @@ it('a watch that is given a cursor from another region emits a "missed" event, a
     break
   }
 })
+
+it.each<[string, () => Promise<unknown>]>([
+  ['set', () => cache.set('a', 2)],
+  ['increment', () => cache.increment('a')],
+  ['delete', () => cache.delete('a')],
+  ['update', () => cache.update('a', () => 2)],
+  ['an atomic group', () => cache.atomic().set('a', 2).execute()],
+])('a watch reports an expiry that %s follows at once', async (_, write) => {
+  const watch = await cluster.run(cache.watch('a'))
+  for (let round = 0; round < 5; round++) {
+    await cluster.run(cache.set('a', 1, { ttl: 1000 + 7 * round }))
+    await cluster.time.advance(1001 + 7 * round)
+    await cluster.run(write())
+  }
+  await cluster.run(cache.set('a', 'end'))
+  let expiries = 0
+  for (let last: Change | undefined; last?.type !== 'set' || last.value !== 'end'; ) {
+    last = (await read(watch, 1))[0]
+    if (last?.type === 'expire') expiries++
+  }
+  expect(expiries).toBe(5)
+})

@@ -1,6 +1,7 @@
 import { chmodSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
+import { openError } from '../../../../src/adapters/level/level-errors.ts'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 import { folderForTest } from '../../../support/runner/temporary-folder.ts'
 
@@ -73,3 +74,12 @@ describe('LevelStore', () => {
     })
   })
 })
+
+it.each(['current', 'checksums', 'corruption', 'read-only'])(
+  'the folder name %s does not change the advice',
+  (name) => {
+    const place = { what: 'data directory', folder: name, option: 'dataDir', ifDamaged: 'move it away' }
+    const error = new Error(`IO error: /srv/${name}/000003.log: File too large`)
+    expect(openError(error, place).message).toMatch(/can't be opened: .*File too large/)
+  },
+)
