@@ -15,9 +15,9 @@
  * a record or vote begins with CHECKED. Earlier releases could not read that.
  */
 
+import { crc32 } from 'node:zlib'
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { xxh32 } from '../kernel/hash.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { DurableChange, DurableStore } from '../kernel/storage/durable-store.ts'
 import { decodeTopology } from '../topology/codec.ts'
@@ -215,13 +215,13 @@ function withChecksum(bytes: Uint8Array, mark?: number): Uint8Array {
   const w = new ByteWriter(bytes.length + 5)
   if (mark !== undefined) w.uint8(mark)
   w.raw(bytes)
-  w.uint32(xxh32(w.bytes, 0, w.length, 0))
+  w.uint32(crc32(w.bytes.subarray(0, w.length)))
   return w.toBytes()
 }
 
 function withoutChecksum(stored: Uint8Array): Uint8Array {
   const end = stored.length - 4
-  if (end < 0 || new ByteReader(stored, end).uint32() !== xxh32(stored, 0, end, 0) >>> 0)
+  if (end < 0 || new ByteReader(stored, end).uint32() !== crc32(stored.subarray(0, end)))
     throw new CacheError('PROTOCOL_ERROR', 'it is damaged, as its checksum shows')
   return stored.subarray(0, end)
 }

@@ -45,8 +45,11 @@ export class PublishCall extends DescribedCall<number> {
   mayBePublished = false
 
   constructor(
-    region: RegionHandle,
-    channel: string,
+    {
+      region,
+      channel,
+      key,
+    }: { readonly region: RegionHandle; readonly channel: string; readonly key: string },
     messages: readonly EncodedMessage[],
     deadline: Deadline,
   ) {
@@ -71,7 +74,7 @@ export class PublishCall extends DescribedCall<number> {
       explain: (error, wasLost) => (wasLost ? outcomeUnknownError(error) : error),
     })
     this.upload = upload
-    this.channel = channelIdOf(region, channel)
+    this.channel = key
     this.lane = upload === undefined ? 'operations' : 'bulk'
   }
 

@@ -186,7 +186,7 @@ export class Publisher {
     }
     const deadlineMs = batch.reduce((latest, message) => Math.max(latest, message.deadlineMs), 0)
     const timeoutMs = Math.max(1, Math.ceil(deadlineMs - this.#services.clock.nowMs()))
-    const call = new PublishCall(queue.region, queue.channel, batch, { deadlineMs, timeoutMs })
+    const call = new PublishCall(queue, batch, { deadlineMs, timeoutMs })
     queue.call = call
     call.promise.then(
       (receiverCount) => {

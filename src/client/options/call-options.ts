@@ -29,6 +29,11 @@ import {
 
 /** One to fifteen minutes, an hour and a day. */
 const USUAL_SECONDS: ReadonlySet<unknown> = new Set([60, 120, 300, 600, 900, 3600, 86_400])
+/** No rate limit is meant to last less than 100 ms. */
+const SUSPECT_LIMIT_TIMES: ReadonlySet<unknown> = new Set([
+  ...USUAL_SECONDS,
+  ...[...Array(100).keys()].slice(1),
+])
 
 type BareDurations = Readonly<Partial<Record<'ttl' | 'window' | 'blockFor', unknown>>>
 
@@ -93,15 +98,13 @@ export class CallOptionsCheck {
    * Warns of a number of milliseconds that is far more likely to mean seconds. A time to live has to repeat, because a
    * remaining time that the application passes on has such a value now and then.
    */
-  #warnOfSeconds(method: Method, { ttl, window, blockFor }: BareDurations): void {
+  #warnOfSeconds(method: Method, options: BareDurations): void {
+    const { ttl, blockFor } = options
     const isRepeated = ttl === this.#lastTtl
     this.#lastTtl = ttl ?? this.#lastTtl
-    if (method !== 'rateLimit' && !(isRepeated && USUAL_SECONDS.has(ttl))) return
-    const suspect = Object.entries(method === 'rateLimit' ? { window, blockFor } : { ttl }).find(
-      ([, ms]) => typeof ms === 'number' && (ms < 100 || USUAL_SECONDS.has(ms)),
-    )
-    if (suspect === undefined) return
-    const [name, ms] = suspect
+    const name = method !== 'rateLimit' ? 'ttl' : SUSPECT_LIMIT_TIMES.has(blockFor) ? 'blockFor' : 'window'
+    const ms = options[name]
+    if (name === 'ttl' ? !(isRepeated && USUAL_SECONDS.has(ms)) : !SUSPECT_LIMIT_TIMES.has(ms)) return
     this.#warnings.warn(
       `${method} takes ${name}: ${ms} as ${ms} milliseconds: write '${ms}s' for seconds, or '${ms}ms' if that is meant`,
       `seconds ${name}`,
