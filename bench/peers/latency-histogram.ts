@@ -2,6 +2,8 @@
  * Records latencies in log-linear buckets, like HdrHistogram. There are 64 buckets per doubling, so a percentile is off
  * by at most 1.6 %. A histogram takes 12 KiB, and recording a value takes a few nanoseconds. The unit is 0.1 µs, and
  * the last bucket counts all latencies of 3.5 minutes and more.
+ *
+ * hdr-histogram-js would save only about 40 lines, since units and the transfer between processes would need a wrapper.
  */
 
 const LINEAR = 128

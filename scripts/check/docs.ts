@@ -2,6 +2,9 @@
  * Checks the documentation. Generated documents must be up to date, every link must have a target, every error code
  * must be explained, and the chapters of the guide must be linked in order. No file may contain a path of the machine
  * on which it was written.
+ *
+ * Only inline links are checked. remark-validate-links would check all, but it brings a Markdown toolchain to replace
+ * about 35 lines.
  */
 
 import { execFileSync } from 'node:child_process'

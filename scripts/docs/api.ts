@@ -1,9 +1,9 @@
 /**
  * Generates docs/reference/api.md from the declarations and doc comments of the package's entry points.
  *
- * The generator only parses the files, because a type checker would have to load all of `src`. Parsing suffices, since
- * `isolatedDeclarations` makes every export state its type. Types that exports refer to are listed too, if they are in
- * the folders of the public API.
+ * The generator only parses the files, because a type checker, such as that of TypeDoc, would load all of `src` in
+ * every check of the documents. Parsing suffices, since `isolatedDeclarations` makes every export state its type. Types
+ * that exports refer to are listed too, if they are in the folders of the public API.
  */
 
 import { readFileSync } from 'node:fs'

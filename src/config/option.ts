@@ -2,6 +2,9 @@
  * Schemas of the configuration. Each option describes itself: what it does, what is allowed, and the default.
  * Validation messages and docs/reference/configuration.md are generated from these descriptions, so they always match
  * what is accepted.
+ *
+ * Zod or Valibot would replace only the traversal of the file. The parsers, the suggested corrections and the
+ * descriptions would remain our code.
  */
 
 import { correctionOf, structureCorrection } from './corrections.ts'

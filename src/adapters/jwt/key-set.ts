@@ -2,6 +2,9 @@
  * Caches the keys that verify signed tokens. The keys can change while the node runs, so outdated keys are reloaded
  * before a token is checked. The keys are also reloaded when no key fits a token, but at most every 10 seconds. If
  * reloading fails, the previous keys stay in use.
+ *
+ * jose's `createRemoteJWKSet` does not fit: it fails when its keys have expired and the issuer is down, and it limits
+ * only successful requests. Nor does it read files, or tell whether a key was withdrawn.
  */
 
 import type { JWK } from 'jose'

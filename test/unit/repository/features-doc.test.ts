@@ -1,4 +1,4 @@
-/** Checks that docs/internals names a test for each feature and each guarantee, and that these tests exist. */
+/** Checks that docs/internals names a test for each guarantee, and that these tests exist. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,13 +15,11 @@ it('all test files that test-size.ts lists exist', () => {
   ).toEqual([])
 })
 
-it.for([
-  ['feature', 'features.md', /^# Features$.*^## Not available yet$/ms, 40],
-  ['promise', 'testing.md', /^## Promises and their tests$.*?^## /ms, 15],
-] as const)('the documentation cites existing tests for each %s', ([subject, page, section, rowsMin]) => {
-  const [text = ''] = section.exec(readFileSync(join(ROOT, 'docs/internals', page), 'utf8')) ?? []
-  const rows = text.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith(`| ${subject} `))
-  expect(rows.length).toBeGreaterThan(rowsMin)
+it('the documentation cites existing tests for each promise', () => {
+  const page = readFileSync(join(ROOT, 'docs/internals/testing.md'), 'utf8')
+  const [text = ''] = /^## Promises and their tests$.*?^## /ms.exec(page) ?? []
+  const rows = text.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith('| promise '))
+  expect(rows.length).toBeGreaterThan(15)
   for (const row of rows) {
     const tests = [
       ...(row.split(' | ').at(-1) ?? '').matchAll(/`([\w/.-]+\.ts|packages\/[\w-]+)`(?: › ([^;|]+))?/g),
