@@ -70,7 +70,8 @@ import type { KeyPattern, Watch } from './watches/watch.ts'
 
 /**
  * Restricts an overload to caches without a type. TypeScript settles a type as soon as a function's parameter needs it,
- * so the result of a loader that takes its context needs a type parameter of its own.
+ * so the result of a loader that takes its context needs a type parameter of its own. All overloads have the same
+ * type parameters, or TypeScript would not infer the parameters of a function that implements them.
  */
 type IfUntyped<V, T> = 0 extends 1 & V ? never : unknown extends V ? T : never
 
@@ -107,14 +108,24 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    * the others wait for its value. Rejects with the loader's own error if there is neither a stale value nor a
    * fallback.
    */
-  getOrSet<R extends T, Own, T>(
+  getOrSet<T, R extends T = T, Own = never>(
     this: { set(key: string, value: Own, options: SetOptions): unknown },
     key: IfUntyped<Own, string>,
     load: (context: LoaderContext<T>) => R | Promise<R>,
     options?: GetOrSetOptions<R>,
   ): Promise<unknown extends T ? R : T>
   /** The same for a cache with a type, or a call with one: `getOrSet<User>(key, load)`. */
-  getOrSet<T = V>(key: string, load: Loader<T>, options?: GetOrSetOptions<T>): Promise<T>
+  getOrSet<T = V, _R extends T = T, _Own = never>(
+    key: string,
+    load: Loader<T>,
+    options?: GetOrSetOptions<T>,
+  ): Promise<T>
+  /** The same for a union of caches with different types. */
+  getOrSet<T, _R extends T = T, _Own = never>(
+    key: string,
+    load: Loader<T>,
+    options?: GetOrSetOptions<T>,
+  ): Promise<T>
   /**
    * Returns the values of many keys, and loads the missing ones with one call of the loader. Values are in the order of
    * the keys.

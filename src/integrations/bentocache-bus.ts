@@ -11,6 +11,7 @@
  */
 
 import { systemScheduler } from '../adapters/system/scheduler.ts'
+import type { Cache } from '../client/cache.ts'
 import type { Subscription } from '../client/messages/subscription.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
@@ -25,9 +26,6 @@ const RETRY_MS = 1000
  * forgotten.
  */
 const SEEN_BYTES_MAX = 16 * 1024 * 1024
-
-/** The drivers that this process has created for a second layer. BentoCache does not tell a bus about its layers. */
-export const secondLayers = { count: 0 }
 
 export interface RingcacheBusOptions {
   /** An open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in. */
@@ -128,9 +126,10 @@ export class RingcacheBus {
         if (this.#closed) await subscription.close()
         else this.#subscriptions.set(channel, subscription)
         this.#unsubscribed.delete(channel)
-        // The layers may hold copies whose changes were announced before the subscription. Without a second
-        // layer they are the only copies, so they stay unless the cluster was out of reach.
-        const mayBeOutdated = layers.hasEarlyCopies && (wasDisconnected || secondLayers.count > 0)
+        // The layers may hold copies whose changes were announced before the subscription. They may also be the only
+        // copies, so they stay if nobody can have announced anything.
+        const mayBeOutdated =
+          layers.hasEarlyCopies && (wasDisconnected || (await this.#hasOthers(cache, channel)))
         if (!this.#closed && (attempt > 0 || mayBeOutdated)) this.#missed(layers)
         return
       } catch (error) {
@@ -151,6 +150,12 @@ export class RingcacheBus {
     this.#closed = true
     await Promise.all([...this.#subscriptions.keys()].map((channel) => this.unsubscribe(channel)))
     await this.#source.close()
+  }
+
+  /** Returns whether another process may use the channel. BentoCache ignores a change of an unknown type. */
+  async #hasOthers(cache: Cache, channel: string): Promise<boolean> {
+    const nothing: Envelope = { busId: this.#id, payload: { type: 'none', keys: [] } }
+    return (await cache.publish(channel, nothing).catch(() => undefined)) !== 1
   }
 
   #missed(layers: Layers): void {

@@ -9,7 +9,6 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
-import { secondLayers } from './bentocache-bus.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey, keyList } from './key-checks.ts'
 import { clearUnder } from './key-range.ts'
@@ -34,7 +33,6 @@ export function ringcacheDriver(options: RingcacheDriverOptions): {
 } {
   checkCacheOption(options, 'ringcacheDriver')
   warnOfUnknown(options, ['cache', 'prefix'], 'ringcacheDriver')
-  secondLayers.count++
   return {
     options,
     factory: ({ cache, prefix }) => new RingcacheDriver(new CacheSource(cache, 'ringcacheDriver'), prefix),
@@ -89,7 +87,11 @@ export class RingcacheDriver {
     const cache = await this.#source.cache()
     const life = timeToLive(ttl)
     if (life === 'passed') await cache.delete(this.#key(key))
-    else await cache.set(this.#key(key), value, { ttl: life })
+    // BentoCache has parsed a duration, so a small number must not get the warning that it may mean seconds.
+    else
+      await cache.set(this.#key(key), value, {
+        ttl: life === 'never' || life > 1e6 ? life : `${Math.ceil(life)}ms`,
+      })
     return true
   }
 

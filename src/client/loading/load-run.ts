@@ -48,6 +48,12 @@ const SKIPPED = Symbol('skipped')
 /** A condition that always fails, because no entry has this version. */
 const FAILING_CONDITION: SetOptions['when'] = { version: { partitionEpoch: 0, sequence: 0 } }
 
+/**
+ * A load that ends with an AbortError after this time counts as failed for other processes, so that they do not all wait
+ * for each other. An earlier abort is more likely a visitor who has left, and the next process should load alone.
+ */
+const SLOW_ABORT_MS = 1000
+
 /** One call of `getOrSet`. */
 export interface LoadCall {
   readonly region: RegionHandle
@@ -186,10 +192,10 @@ export class LoadRun {
     } catch (error) {
       const isAborted = !this.#hasTimedOut && isCallersAbort(error, settings.options.signal)
       if (isAdmitted && !isAborted) breaker?.recordFailure(error)
-      // An AbortError may also come from the loader's own time limit, so other processes learn of it as a failure.
-      const confirmedUpToRequest = await this.#release(
-        settings.options.signal?.aborted === true && isAborted ? 'end' : 'failed',
-      )
+      // An AbortError after a long load may come from the loader's own time limit.
+      const isSlow =
+        settings.options.signal?.aborted !== true && this.#clock.monotonicMs() - startMs >= SLOW_ABORT_MS
+      const confirmedUpToRequest = await this.#release(isAborted && !isSlow ? 'end' : 'failed')
       return {
         ...failureOutcome(error),
         isAborted,

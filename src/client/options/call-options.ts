@@ -67,7 +67,7 @@ const SECURITY_OPTION_NAMES: ReadonlySet<string> = new Set([
 
 /** Each client has one instance, so that its regions do not repeat a warning. */
 export class CallOptionsCheck {
-  #lastTtl: unknown
+  #wasTtlSuspect = false
   readonly #warnings = new IgnoredArguments()
   /** The unknown members of each method that have been warned about, and need no further check. */
   readonly #ignoredNames: Partial<Record<Method, Set<string>>> = {}
@@ -95,13 +95,13 @@ export class CallOptionsCheck {
   }
 
   /**
-   * Warns of a number of milliseconds that is far more likely to mean seconds. A time to live has to repeat, because a
-   * remaining time that the application passes on has such a value now and then.
+   * Warns of a number of milliseconds that is far more likely to mean seconds. It takes two such times to live in a row,
+   * because a remaining time that the application passes on has such a value now and then.
    */
   #warnOfSeconds(method: Method, options: BareDurations): void {
     const { ttl, blockFor } = options
-    const isRepeated = ttl === this.#lastTtl
-    this.#lastTtl = ttl ?? this.#lastTtl
+    const isRepeated = this.#wasTtlSuspect
+    if (ttl !== undefined) this.#wasTtlSuspect = USUAL_SECONDS.has(ttl)
     const name = method !== 'rateLimit' ? 'ttl' : SUSPECT_LIMIT_TIMES.has(blockFor) ? 'blockFor' : 'window'
     const ms = options[name]
     if (name === 'ttl' ? !(isRepeated && USUAL_SECONDS.has(ms)) : !SUSPECT_LIMIT_TIMES.has(ms)) return

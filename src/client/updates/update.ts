@@ -13,6 +13,7 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Deadline } from '../calls/call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { signalError } from '../calls/signals.ts'
+import { checkKey } from '../calls/target.ts'
 import type { UpdateOptions } from '../options/methods.ts'
 import { type Change, Draft, type Settled } from './draft.ts'
 import { UpdateSteps } from './update-steps.ts'
@@ -28,9 +29,9 @@ interface Member {
   readonly settle: (result: Settled) => void
 }
 
-/** The last group of each key, for each handle of a region. */
-function lastGroups(): WeakMap<RegionCalls, Map<string, Group>> {
-  return new WeakMap()
+/** The last group of each key, by region, format and key. */
+function lastGroups(): Map<string, Group> {
+  return new Map()
 }
 
 export function update(
@@ -40,7 +41,7 @@ export function update(
   uncheckedOptions: UpdateOptions | undefined,
   hasStore: boolean,
 ): Promise<unknown> {
-  return calls.enter('update', key, uncheckedOptions, (options) => {
+  return calls.enter('update', key, uncheckedOptions, (givenOptions) => {
     if (typeof change !== 'function')
       throw invalidArgument(
         'update needs a function of the current value: update(key, (value) => …, options)',
@@ -49,19 +50,24 @@ export function update(
       throw invalidArgument(
         `the entries of the region ${calls.region.name} are copies of rows in a database: change the row in a transaction of the database, and call evict`,
       )
-    if (options?.signal?.aborted === true) throw signalError(options.signal.reason)
-    const { core } = calls
+    if (givenOptions?.signal?.aborted === true) throw signalError(givenOptions.signal.reason)
+    const { core, region } = calls
     if (core.pending.count >= core.pending.max)
       throw new CacheError('OVERLOADED', `${core.pending.max} operations are pending (maxPending)`)
-    const byHandle = core.features.get(lastGroups)
-    const groups = byHandle.get(calls) ?? new Map<string, Group>()
-    byHandle.set(calls, groups)
-    const last = groups.get(key)
+    if (typeof key !== 'string') checkKey(region, key)
+    const groups = core.features.get(lastGroups)
+    const id = `${region.name}\n${region.formatId}\n${region.prefix}${key}`
+    // The options are used later, when the caller may have changed its object.
+    const options = givenOptions && {
+      ...givenOptions,
+      ...(Array.isArray(givenOptions.tags) && { tags: [...givenOptions.tags] }),
+    }
+    const last = groups.get(id)
     if (last?.accepts(options) === true) return last.add(change, options)
     const group = new Group(calls, key, options)
     const result = group.add(change, options)
-    groups.set(key, group)
-    void group.run().then(() => groups.get(key) === group && groups.delete(key))
+    groups.set(id, group)
+    void group.run().then(() => groups.get(id) === group && groups.delete(id))
     return result
   })
 }
@@ -92,6 +98,8 @@ class Group {
       this.#members.size < MEMBERS_MAX &&
       options?.durability === this.#options?.durability &&
       options?.replication === this.#options?.replication &&
+      // A node may refuse a write because of its roles, and that must not fail calls which name none.
+      (options?.accessControl === undefined) === (this.#options?.accessControl === undefined) &&
       lostMs >= 0 &&
       lostMs <= core.timeoutMs(options) * LOST_TIME_SHARE_MAX &&
       this.#steps.isLastOfKey()

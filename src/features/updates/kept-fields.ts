@@ -22,7 +22,7 @@ export function withKeptFields(
     graceMs,
     expiresAtMs: endMs === 0 ? 0 : endMs - includedGraceMs + graceMs,
     // `touch` derives the entry's time to live from its age.
-    createdAtMs: keepsExpiry ? engine.createdAtMs(entry) : fields.createdAtMs,
+    createdAtMs: keepsExpiry && endMs > 0 ? engine.createdAtMs(entry) : fields.createdAtMs,
     stamp: keeps & Keeps.stamp ? engine.stamp(entry) : (fields.stamp ?? 0),
   }
 }

@@ -126,7 +126,6 @@ export class ConnectionBudget {
 
   /** How many bytes the node may produce for each connection at once, when all of them may ask at the same moment. */
   get portionBytes(): number {
-    if (this.isCongested) return ALLOWANCE_BYTES / 2
     if (!this.#isMemoryShort) return Number.POSITIVE_INFINITY
     return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / this.connectionCount)
   }

@@ -4,6 +4,7 @@
  */
 
 import { describe, expect, expectTypeOf, it } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
 import type { Entry } from '../../../src/client/operations/entry.ts'
 import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
@@ -95,4 +96,12 @@ it('a call that takes a function infers its result, also if the function takes i
   )
   expectTypeOf(typed).toEqualTypeOf<User | null>()
   expect([skipped, many, typed]).toEqual([undefined, [{ name: 'Ada' }], null])
+})
+
+it('getOrSet can be wrapped, and called on a union of caches', async () => {
+  const { cache, run } = await open()
+  const wrapped: Cache['getOrSet'] = (key, load, options) => cache.getOrSet(`wrapped:${key}`, load, options)
+  const either = [cache.region<string>('sessions'), cache.region<number>('sessions')]
+  const calls = [wrapped('k', () => 1), ...either.map((one) => one.getOrSet('union', () => 1))]
+  expect(await run(Promise.all(calls))).toEqual([1, 1, 1])
 })

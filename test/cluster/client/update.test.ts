@@ -75,6 +75,15 @@ describe('what an entry keeps', () => {
     expect(await run(other.update<string[]>('k', change))).toEqual(['new'])
   })
 
+  it('counts as written anew if it never expires, so that a cleanup job spares it', async () => {
+    const { cluster, cache, run } = await open()
+    await run(cache.set('k', [1]))
+    const { createdAt = 0 } = (await run(cache.getEntry('k'))) ?? {}
+    await cluster.time.advance(5000)
+    await run(add(cache, 2))
+    expect((await run(cache.getEntry('k')))?.createdAt).toBeGreaterThan(createdAt + 4000)
+  })
+
   it('stays invalid for reads that name a tag which was invalidated before', async () => {
     const { cache, run } = await open()
     await run(cache.set('k', ['old']).then(() => cache.invalidateTags('a')))
@@ -175,6 +184,31 @@ describe('the order of calls', () => {
     expect(await run(cache.has('k'))).toBe(false)
     await run(Promise.all([add(cache, 1), cache.clear()]))
     expect(await run(cache.has('k'))).toBe(false)
+  })
+
+  it('lets an invalidation remove an entry whose tags an earlier update keeps, and no other', async () => {
+    const { cache, run } = await open()
+    await run(cache.set('k', [1], { tags: 'a' }))
+    await run(Promise.all([add(cache, 2), cache.invalidateTags('b')]))
+    expect(await run(cache.get('k'))).toEqual([1, 2])
+    expect((await run(Promise.all([add(cache, 3), cache.invalidateTags('a')])))[0]).toEqual([1, 2, 3])
+    expect(await run(cache.has('k'))).toBe(false)
+  })
+
+  it('joins the calls of different handles of a region', async () => {
+    const { cache, run } = await open()
+    const before = await run(cache.set('k', []))
+    await run(Promise.all(times(100, (at) => add(cache.region('default'), at))))
+    expect((await run(cache.getEntry('k')))?.version.sequence).toBe(before.sequence + 1)
+  })
+
+  it('applies the options of each call as they were, and a refused one fails alone', async () => {
+    const { cache, run } = await open()
+    const options = { tags: ['a'] }
+    const calls = [add(cache, 1, options), add(cache, 2, { accessControl: { roles: ['x'] } }), add(cache, 3)]
+    options.tags[0] = 'b'
+    await run(Promise.allSettled(calls))
+    expect(await run(cache.getEntry('k'))).toMatchObject({ value: [1, 3], tags: ['a'] })
   })
 
   it('takes an aborted call out of its group, or says that its outcome is unknown', async () => {

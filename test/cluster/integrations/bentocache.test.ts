@@ -98,6 +98,20 @@ describe('ringcacheBus', () => {
     return both
   }
 
+  it('keeps what was written before the subscription, unless another process may have changed it', async () => {
+    const nothing = { busId: '', payload: { type: 'none', keys: [] } }
+    const processes = []
+    for (const expected of ['loaded', undefined]) {
+      const early = bentostore().useL1Layer(memoryDriver()).useBus(ringcacheBus({ cache }))
+      const bento = new BentoCache({ default: 'early', stores: { early } })
+      processes.push(bento)
+      await bento.set({ key: 'settings', value: 'loaded' })
+      await expect.poll(() => cache.publish('bentocache.notifications:early', nothing)).toBe(processes.length)
+      await expect.poll(() => bento.get({ key: 'settings' })).toBe(expected)
+    }
+    for (const bento of processes) await bento.disconnectAll()
+  })
+
   it('invalidates changed and deleted keys in the memory layer of another process', async () => {
     const [one, other] = await twoProcesses()
     const many = Array.from({ length: 3000 }, (_, i) => `a-long-name-of-a-key-${i}`)
@@ -122,6 +136,7 @@ describe('ringcacheBus', () => {
     let missed = (): void => {}
     const source = {
       getEntry: () => {},
+      on: () => () => {},
       publish: async () => 1,
       subscribe: async (_: string, handler: (message: unknown) => void, options: { onMissed(): void }) => {
         missed = options.onMissed

@@ -1,6 +1,7 @@
 /** Tests, on virtual time, that clients of version 1.0.0 work with nodes of this release, and the other way round. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
 import * as ownClient from '../../../src/client/cache-client.ts'
 import * as ownOptions from '../../../src/client/options/client-options.ts'
 import * as ownCluster from '../../../src/testing/test-cluster.ts'
@@ -21,7 +22,7 @@ async function start(old: 'client' | 'nodes') {
   const host = cluster.clientHost('app')
   const ports = { clock: host, scheduler: host, random: cluster.random, dialer: cluster.network.dialer(host) }
   const settings = resolveSettings({ nodes: cluster.nodes.map(({ address }) => address), timeout: '30s' })
-  const cache = await cluster.run(openClient(ports, settings))
+  const cache: Cache = await cluster.run(openClient(ports, settings))
   await cluster.run(cache.keys())
   return { cluster, cache }
 }

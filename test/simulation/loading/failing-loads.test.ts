@@ -14,8 +14,6 @@ const failing = (query: Query) => () => query().then((name) => Promise.reject(ne
 /** Each call must end with the name of its own process. */
 const CALLS: Record<string, (cache: Cache, query: Query) => () => Promise<unknown>> = {
   'a loader that fails': (cache, query) => () => cache.getOrSet('k', failing(query)),
-  'a loader that aborts its own query': (cache, query) => () =>
-    cache.getOrSet('k', () => query().then((name) => Promise.reject(new DOMException(name, 'AbortError')))),
   'a loader that skips its value': (cache, query) => () =>
     cache.getOrSet('k', ({ skip }) => query().finally(skip)),
   'a value that cannot be stored': (cache, query) => {
@@ -44,15 +42,13 @@ async function start(makeCall: (cache: Cache, query: Query) => () => Promise<unk
   return { ...timed, loads, calls }
 }
 
-describe.for(Object.entries(CALLS))('with %s', ([name, makeCall]) => {
+describe.for(Object.entries(CALLS))('with %s', ([, makeCall]) => {
   it.for([
     ['at once', 0],
     ['steadily', 25],
   ] as const)('calls that arrive %s wait for three loads at most', async ([, intervalMs]) => {
     const { steadily, loads, calls } = await start(makeCall)
-    // After an AbortError, the next caller of the same process runs its own loader.
-    const count = name.includes('aborts') ? PROCESSES : 10 * PROCESSES
-    const { errors, slowestMs } = await steadily(count, intervalMs, async (i) => {
+    const { errors, slowestMs } = await steadily(10 * PROCESSES, intervalMs, async (i) => {
       expect(await calls[i % PROCESSES]?.().catch(String)).toContain(`app-${i % PROCESSES}`)
     })
     expect(errors).toEqual([])
@@ -68,6 +64,24 @@ it('after one failure, only one other process loads', async () => {
   )
   await cluster.run(Promise.allSettled(calls.map((call) => call())))
   expect(loads).toHaveLength(2)
+})
+
+it.for([
+  ['after a time limit count as failures', 4, PROCESSES - 2],
+  ['early on do not', 1, 1],
+] as const)('loads that end with an AbortError %s', async ([, queries, atOnce]) => {
+  let [running, most] = [0, 0]
+  const { cluster, calls } = await start(
+    (cache, query) => () =>
+      cache.getOrSet('k', async () => {
+        most = Math.max(most, ++running)
+        for (let i = 0; i < queries; i++) await query()
+        running--
+        throw new DOMException('aborted', 'AbortError')
+      }),
+  )
+  await cluster.run(Promise.allSettled(calls.map((call) => call())))
+  expect(most).toBe(atOnce)
 })
 
 it('calls that wait for a load without a lease get the value that another process has stored', async () => {

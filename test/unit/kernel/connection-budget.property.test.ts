@@ -100,3 +100,14 @@ it('a few paused connections are not cancelled, however short memory is', async 
   const { all } = await run([{ count: 100, stepsKib: [60], peerMs: 'paused' }], true)
   expect(all.filter(({ end }) => end !== undefined)).toEqual([])
 })
+
+it.for([false, true])(
+  'one paused connection leaves large portions to others (short memory: %s)',
+  (isShort) => {
+    const budget = budgetOf(new VirtualTime(), { limitBytes: 2 ** 30, isReserveLow: () => isShort })
+    const share = budget.open('paused')
+    share.add({ heldBytes: 5000 * KIB, awaitsPeer: true, proceed() {} })
+    share.update()
+    expect(budget.portionBytes).toBeGreaterThan(1000 * KIB)
+  },
+)
