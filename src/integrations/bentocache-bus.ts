@@ -27,6 +27,9 @@ const RETRY_MS = 1000
  */
 const SEEN_BYTES_MAX = 16 * 1024 * 1024
 
+/** The drivers that this process has created for a second layer. BentoCache does not tell a bus about its layers. */
+export const secondLayers = { count: 0 }
+
 export interface RingcacheBusOptions {
   /** An open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in. */
   readonly cache: CacheOrOptions
@@ -65,6 +68,8 @@ export class RingcacheBus {
   /** The layers of each channel whose first subscription is still under way. */
   readonly #unsubscribed = new Map<string, Layers>()
   readonly #reconnected: (() => void)[] = []
+  /** The last question whether other processes use a channel. */
+  #probe: Promise<void> | undefined
   #id = ''
   #closed = false
   #hasWarned = false
@@ -97,6 +102,8 @@ export class RingcacheBus {
     const cache = await this.#source.cache()
     const messages = splitChange(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
     await Promise.all(messages.map((message) => cache.publish(channel, message)))
+    // The answer may empty the memory layer, which should not hit the caller's next write too.
+    await this.#probe
   }
 
   /**
@@ -126,11 +133,11 @@ export class RingcacheBus {
         if (this.#closed) await subscription.close()
         else this.#subscriptions.set(channel, subscription)
         this.#unsubscribed.delete(channel)
-        // The layers may hold copies whose changes were announced before the subscription. They may also be the only
-        // copies, so they stay if nobody can have announced anything.
-        const mayBeOutdated =
-          layers.hasEarlyCopies && (wasDisconnected || (await this.#hasOthers(cache, channel)))
-        if (!this.#closed && (attempt > 0 || mayBeOutdated)) this.#missed(layers)
+        if (this.#closed || (attempt === 0 && !layers.hasEarlyCopies)) return
+        // The layers may hold copies whose changes were announced before the subscription. Without a second layer they
+        // are the only copies, so they stay if this process is alone.
+        if (attempt > 0 || wasDisconnected || secondLayers.count > 0) this.#missed(layers)
+        else this.#probe = this.#clearUnlessAlone(cache, channel, layers)
         return
       } catch (error) {
         this.#warn(error)
@@ -152,10 +159,11 @@ export class RingcacheBus {
     await this.#source.close()
   }
 
-  /** Returns whether another process may use the channel. BentoCache ignores a change of an unknown type. */
-  async #hasOthers(cache: Cache, channel: string): Promise<boolean> {
+  /** Counts the subscribers with a change of an unknown type, which BentoCache ignores. */
+  async #clearUnlessAlone(cache: Cache, channel: string, layers: Layers): Promise<void> {
     const nothing: Envelope = { busId: this.#id, payload: { type: 'none', keys: [] } }
-    return (await cache.publish(channel, nothing).catch(() => undefined)) !== 1
+    const count = await cache.publish(channel, nothing).catch(() => undefined)
+    if (count !== 1 && !this.#closed) this.#missed(layers)
   }
 
   #missed(layers: Layers): void {

@@ -9,6 +9,7 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
+import { secondLayers } from './bentocache-bus.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey, keyList } from './key-checks.ts'
 import { clearUnder } from './key-range.ts'
@@ -33,6 +34,7 @@ export function ringcacheDriver(options: RingcacheDriverOptions): {
 } {
   checkCacheOption(options, 'ringcacheDriver')
   warnOfUnknown(options, ['cache', 'prefix'], 'ringcacheDriver')
+  secondLayers.count++
   return {
     options,
     factory: ({ cache, prefix }) => new RingcacheDriver(new CacheSource(cache, 'ringcacheDriver'), prefix),

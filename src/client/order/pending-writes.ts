@@ -16,8 +16,6 @@ export interface StoredEntry {
   readonly member?: number
   /** True for counters and rate limits, whose writes return no version. */
   readonly isVersionless?: boolean
-  /** True for an `update`, whose entry may also have tags that the client does not know yet. */
-  readonly keepsTags?: boolean
 }
 
 /** The version that a write has stored, or 'unknown' if it may have stored an entry whose version the client lacks. */

@@ -86,8 +86,8 @@ export async function invalidateAfterWrites(
   const mayWait = !core.ownWaits.mayBeWithinStore
   const lists = invalidation?.begin(core.features.get(invalidationsOfLists)) ?? []
   try {
-    const irremovableWrites = mayWait ? invalidation?.awaitIrremovable(lists, options) : undefined
-    if (irremovableWrites !== undefined) await irremovableWrites
+    const versionlessWrites = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
+    if (versionlessWrites !== undefined) await versionlessWrites
     const invalidationStamps = await invalidate()
     invalidation?.markEffective(invalidationStamps)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
@@ -106,8 +106,6 @@ class Invalidation implements LaterInvalidation {
   #invalidationStamps: InvalidationStamps | undefined
   /** The earlier writes to wait for. It is undefined once the invalidation accepts no further writes. */
   #affectedWrites: AffectedWrite[] | undefined = []
-  /** The earlier updates, if tags are invalidated. */
-  readonly #updates: PendingWrite[] = []
   #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
 
   constructor(calls: RegionCalls, scope: Scope) {
@@ -152,10 +150,7 @@ class Invalidation implements LaterInvalidation {
   /** Registers a write that was called before this invalidation and may take effect after it. */
   addEarlierWrite(write: PendingWrite): void {
     if (write.entries.length === 0) return
-    if ('tags' in this.scope) {
-      write.overtakenBy ??= this
-      if (write.entries[0]?.keepsTags === true) this.#updates.push(write)
-    }
+    if ('tags' in this.scope) write.overtakenBy ??= this
     const entries = write.entries.filter((entry) => this.#appliesTo(entry))
     if (entries.length === 0) return
     write.matchingInvalidations ??= []
@@ -169,24 +164,20 @@ class Invalidation implements LaterInvalidation {
 
   /**
    * Waits for earlier writes to the counters and rate limits that this invalidation matches. Such writes return no
-   * version, so their entries could not be removed by version after the invalidation. An invalidation of tags waits for
-   * updates instead: one that it overtook would find no entry, and create one without the tags.
+   * version, so their entries could not be removed by version after the invalidation.
    * @returns undefined if there are no such writes, so that the invalidation is sent synchronously and stays ahead of
    * later calls
    */
-  awaitIrremovable(
+  awaitVersionless(
     lists: readonly LongCallList[],
     options: CallOptions | undefined,
   ): Promise<void> | undefined {
-    const completions: Promise<unknown>[] = this.#updates.map((write) => write.until('hasEnded'))
     // Counters and rate limits carry no tags.
-    if (!('tags' in this.scope)) {
-      const isAwaited = (entry: StoredEntry): boolean =>
-        entry.isVersionless === true && this.#appliesTo(entry)
-      completions.push(...lists.flatMap((list) => list.submitUndroppable(this.scope, isAwaited) ?? []))
-      for (const { write, entries } of this.#affectedWrites ?? [])
-        if (entries.some(isAwaited)) completions.push(write.until('hasEnded'))
-    }
+    if ('tags' in this.scope) return undefined
+    const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#appliesTo(entry)
+    const completions = lists.flatMap((list) => list.submitUndroppable(this.scope, isAwaited) ?? [])
+    for (const { write, entries } of this.#affectedWrites ?? [])
+      if (entries.some(isAwaited)) completions.push(write.until('hasEnded'))
     if (completions.length === 0) return undefined
     return this.#awaitOrAbort(Promise.all(completions), options).then(() => {
       this.#affectedWrites = this.#affectedWrites?.filter(({ write }) => !write.isOver)

@@ -60,7 +60,7 @@ export class UpdateSteps {
       values: core.features.get(rawCodec),
       wallMs: () => core.wallMs(),
     }
-    this.#entry = { region, key, tags: [], keepsTags: true }
+    this.#entry = { region, key, tags: [] }
   }
 
   /** Whether this client has made no call on the key since the group began, and no invalidation. */

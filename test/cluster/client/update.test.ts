@@ -186,13 +186,12 @@ describe('the order of calls', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it('lets an invalidation remove an entry whose tags an earlier update keeps, and no other', async () => {
+  it('does not hold up an invalidation, and keeps nothing of the invalidated value', async () => {
     const { cache, run } = await open()
-    await run(cache.set('k', [1], { tags: 'a' }))
-    await run(Promise.all([add(cache, 2), cache.invalidateTags('b')]))
-    expect(await run(cache.get('k'))).toEqual([1, 2])
-    expect((await run(Promise.all([add(cache, 3), cache.invalidateTags('a')])))[0]).toEqual([1, 2, 3])
-    expect(await run(cache.has('k'))).toBe(false)
+    await run(cache.set('k', [1], { tags: 'a' }).then(() => cache.set('page', 1, { tags: 'a' })))
+    const [, , page] = await run(Promise.all([add(cache, 2), cache.invalidateTags('a'), cache.get('page')]))
+    expect(page).toBeUndefined()
+    expect((await run(cache.get('k'))) ?? []).not.toContain(1)
   })
 
   it('joins the calls of different handles of a region', async () => {

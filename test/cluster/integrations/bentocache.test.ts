@@ -11,6 +11,7 @@ import {
   ringcacheBus,
   ringcacheDriver,
 } from '../../../src/integrations/bentocache.ts'
+import { secondLayers } from '../../../src/integrations/bentocache-bus.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
 let cache: Cache
@@ -101,6 +102,8 @@ describe('ringcacheBus', () => {
   it('keeps what was written before the subscription, unless another process may have changed it', async () => {
     const nothing = { busId: '', payload: { type: 'none', keys: [] } }
     const processes = []
+    // Other tests of this process have created drivers.
+    secondLayers.count = 0
     for (const expected of ['loaded', undefined]) {
       const early = bentostore().useL1Layer(memoryDriver()).useBus(ringcacheBus({ cache }))
       const bento = new BentoCache({ default: 'early', stores: { early } })
