@@ -22,6 +22,7 @@ export class CacheSource {
   readonly #onOpen: (cache: Cache) => void
   #opening: Promise<Cache> | undefined
   #closed = false
+  #warns = true
 
   /**
    * @param user the name of the integration, for error messages
@@ -37,6 +38,12 @@ export class CacheSource {
     this.#user = user
     this.#onOpen = onOpen
     if (isCache(from)) onOpen(from)
+  }
+
+  /** Switches the warning off, for an integration that reports its failures itself. */
+  silent(): this {
+    this.#warns = false
+    return this
   }
 
   /** Returns the cache. Opens it if necessary; after a failure the next call tries again. */
@@ -65,10 +72,11 @@ export class CacheSource {
     } catch (error) {
       this.#opening = undefined
       // Libraries such as cache-manager hide the errors of their stores.
-      ignoredArguments.warn(
-        `${this.#user} cannot open its cache, so nothing is cached: ${toCacheError(error).message}`,
-        `open ${this.#user}`,
-      )
+      if (this.#warns)
+        ignoredArguments.warn(
+          `${this.#user} cannot open its cache, so nothing is cached: ${toCacheError(error).message}`,
+          `open ${this.#user}`,
+        )
       throw error
     }
   }

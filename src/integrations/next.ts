@@ -31,7 +31,10 @@ export type { NextCacheHandler }
  */
 export function createCacheHandler(cache: CacheOrOptions): NextCacheHandler {
   const isOptions = (cache as unknown)?.constructor === Object
-  const cluster = new CacheSource(isOptions ? { timeout: '1s', ...cache } : cache, 'createCacheHandler')
+  const cluster = new CacheSource(
+    isOptions ? { timeout: '1s', ...cache } : cache,
+    'createCacheHandler',
+  ).silent()
   const isBuilding = process.env['NEXT_PHASE'] === 'phase-production-build'
   return handlerOver({
     ...(isBuilding ? portsOfBuild() : { cache: () => cluster.cache(), warn }),
@@ -60,7 +63,7 @@ function warn(code: string, message: string): void {
  * ringcache-client refuses that option. Its builds render without a cache, which is no reason for a warning.
  */
 function portsOfBuild(): Pick<NextPorts, 'cache' | 'warn'> {
-  const embedded = new CacheSource({ embedded: true }, 'createCacheHandler')
+  const embedded = new CacheSource({ embedded: true }, 'createCacheHandler').silent()
   let lacksNode = false
   return {
     cache: () =>
