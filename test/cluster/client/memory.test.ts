@@ -347,7 +347,7 @@ it('the BentoCache bus limits its memory by forgetting the least recently change
     options.onMissed()
     return { close: async () => {} }
   }
-  const cache = { getEntry() {}, publish() {}, subscribe } as unknown as Cache
+  const cache = { getEntry() {}, publish() {}, on: () => () => {}, subscribe } as unknown as Cache
   const emptied: number[] = []
   await ringcacheBus({ cache })
     .factory({})
