@@ -27,6 +27,7 @@ import {
   removeNode,
   writeInFailover,
 } from '../harness/old-age.ts'
+import { ScriptedCluster } from '../harness/scripted-cluster.ts'
 
 async function startBench(): Promise<ClusterBench> {
   const bench = await ClusterBench.start({ network: { slowShare: 0 } })
@@ -187,3 +188,19 @@ it('nodes forget a removed node that has voted and has received copies of large 
   await cluster.time.advance(LONG_IDLE_MS)
   expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
 })
+
+it.for([1, 2])(
+  'follower %i takes over although a client has made many writes since its last one there',
+  async (at) => {
+    const cluster = await ScriptedCluster.start({ nodes: 3, node: { partitionCount: 1 } })
+    const replicas = cluster.replicas()
+    const [primary, behind] = [replicas[0], replicas[at] ?? replicas[0]]
+    await cluster.fill(['k'], 'old')
+    await cluster.time.advance(100)
+    cluster.network.cut(primary.nodeId, behind.nodeId)
+    ageClient(cluster.cache, MANY_WRITES)
+    await cluster.fill(['k'], 'new')
+    cluster.killNode(primary)
+    expect(await cluster.read(['k'])).toEqual(['new'])
+  },
+)

@@ -93,8 +93,10 @@ describe('deduplicating the retries of a client session', () => {
     outcomes.reserve(1500)
     outcomes.record(1500, 1, 1, 1, 0, undefined)
     expect(outcomes.find(1500)).toBe(true)
-    expect(codeOf(() => outcomes.reserve(3000))).toBe('PROTOCOL_ERROR')
     expect(codeOf(() => outcomes.admit(1001))).toBe('OVERLOADED')
+    // A counter far beyond it shows that the watermark is outdated, and takes no more than a window of memory.
+    outcomes.reserve(1e9)
+    expect([outcomes.watermark, outcomes.slots]).toEqual([1e9 - 999, 2048])
   })
 })
 

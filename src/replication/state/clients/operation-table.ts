@@ -201,10 +201,13 @@ export class SessionOutcomes {
   /** Makes room for an outcome that a primary logged. @throws CacheError PROTOCOL_ERROR if no primary would admit it */
   reserve(counter: number): void {
     if (counter < this.watermark) return
+    const { windowMax } = this.#limits
+    // In a takeover, records arrive without watermarks. The primary that admitted the counter knew one within its window.
+    if (this.watermark > 0 && counter - this.watermark >= 2 * windowMax) this.advance(counter - windowMax + 1)
     const neededSlots = this.#slotsWith(counter)
     // No watermark is known if the record waited in its primary's backlog until all nodes had dropped the session.
     const span = this.watermark === 0 ? neededSlots : Math.max(neededSlots, counter - this.watermark + 1)
-    if (span > 2 * this.#limits.windowMax) {
+    if (span > 2 * windowMax) {
       throw new CacheError(
         'PROTOCOL_ERROR',
         `operation ${counter} of a session that stands at ${this.watermark}`,
