@@ -12,7 +12,7 @@
  * record is confirmed, because a failed batch may be written in part.
  *
  * LevelDB does not verify its tables when it reads them. So from feature level 11 on, each value ends with a checksum, and
- * a record or vote begins with CHECKED. Earlier releases could not read that.
+ * a vote begins with CHECKED. A record begins as before, so that earlier releases find its level and advise an upgrade.
  */
 
 import { crc32 } from 'node:zlib'
@@ -37,7 +37,7 @@ const SLOT_KEY = 'register/slot'
 const TRIAL_KEY = 'node/trial'
 const CHANGE_PREFIX = 'register/change/'
 const FORMAT = 1
-/** No format of a record or vote has this number, or one that differs from it in a single bit. */
+/** No format of a vote has this number, or one that differs from it in a single bit. */
 const CHECKED = 0xc5
 /** The maximum number of topology deltas that are stored before the whole topology is written again. */
 const CHANGES_MAX = 64
@@ -120,7 +120,7 @@ export class ConsensusStore {
       return
     }
     for (const key of this.#changes.splice(0)) this.#pending.delete(key)
-    this.#pending.set(RECORD_KEY, { key: RECORD_KEY, value: marked(encode(), topology) })
+    this.#pending.set(RECORD_KEY, { key: RECORD_KEY, value: checked(encode(), topology) })
     await this.#write([], options)
     await this.#dropChanges(topology.epoch)
   }
@@ -159,7 +159,7 @@ export class ConsensusStore {
     writePartitionChanges(w, last, topology, changed, 'node')
     return {
       key: changeKey(topology.epoch),
-      value: isSupported(topology, 'checksums') ? withChecksum(w.toBytes()) : w.toBytes(),
+      value: checked(w.toBytes(), topology),
     }
   }
 
@@ -192,15 +192,21 @@ function decodeRecord(
   record: Uint8Array,
   changes: readonly (readonly [key: string, value: Uint8Array])[],
 ): Topology {
-  let topology = decodeTopology(unmarked(record))
+  const isChecked = hasChecksum(record)
+  let topology = decodeTopology(isChecked ? withoutChecksum(record) : record)
+  if (!isChecked && isSupported(topology, 'checksums')) throw damaged()
   for (const [key, stored] of changes) {
     if (key <= changeKey(topology.epoch)) continue
-    const value = record[0] === CHECKED ? withoutChecksum(stored) : stored
+    const value = isChecked ? withoutChecksum(stored) : stored
     const fromEpoch = new ByteReader(value).varint()
     if (fromEpoch > topology.epoch) break
     topology = readPartitionChanges(new ByteReader(value), topology, 'node')
   }
   return topology
+}
+
+function checked(bytes: Uint8Array, topology: Topology): Uint8Array {
+  return isSupported(topology, 'checksums') ? withChecksum(bytes) : bytes
 }
 
 function marked(bytes: Uint8Array, topology: Topology | undefined): Uint8Array {
@@ -219,11 +225,18 @@ function withChecksum(bytes: Uint8Array, mark?: number): Uint8Array {
   return w.toBytes()
 }
 
-function withoutChecksum(stored: Uint8Array): Uint8Array {
+function hasChecksum(stored: Uint8Array): boolean {
   const end = stored.length - 4
-  if (end < 0 || new ByteReader(stored, end).uint32() !== crc32(stored.subarray(0, end)))
-    throw new CacheError('PROTOCOL_ERROR', 'it is damaged, as its checksum shows')
-  return stored.subarray(0, end)
+  return end >= 0 && new ByteReader(stored, end).uint32() === crc32(stored.subarray(0, end))
+}
+
+function withoutChecksum(stored: Uint8Array): Uint8Array {
+  if (!hasChecksum(stored)) throw damaged()
+  return stored.subarray(0, -4)
+}
+
+function damaged(): CacheError {
+  return new CacheError('PROTOCOL_ERROR', 'it is damaged, as its checksum shows')
 }
 
 function decodeStored<T>(what: string, read: () => T): T {

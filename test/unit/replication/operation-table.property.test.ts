@@ -96,7 +96,7 @@ describe('deduplicating the retries of a client session', () => {
     expect(codeOf(() => outcomes.admit(1001))).toBe('OVERLOADED')
     // A counter far beyond it shows that the watermark is outdated, and takes no more than a window of memory.
     outcomes.reserve(1e9)
-    expect([outcomes.watermark, outcomes.slots]).toEqual([1e9 - 999, 2048])
+    expect([outcomes.watermark, outcomes.slots]).toEqual([1e9 - 999, 1024])
   })
 })
 
