@@ -10,5 +10,5 @@ export const COHERENT_REGION = 'coherent'
 
 /** Returns whether the build supports near caches, and therefore coherent regions. */
 export function supportsCoherentRegions(build: string): boolean {
-  return existsSync(join(build, 'dist', 'client', 'near'))
+  return ['near', 'near-caches'].some((folder) => existsSync(join(build, 'dist', 'client', folder)))
 }
