@@ -395,6 +395,7 @@ export class Replicator {
         largeValues: largeValuesIn,
         sessionsMax: SYNC_SESSIONS_IN_MAX,
         spares,
+        room,
         receivers,
       }),
       contentCheck,

@@ -39,6 +39,7 @@ import type { LogReceiver } from '../followers/log-receiver.ts'
 import { mergeWatermark } from '../followers/session-watermarks.ts'
 import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts'
 import type { Applier } from '../log/applier.ts'
+import type { EntryRoom } from '../memory/entry-room.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { differingBuckets } from '../state/replicas/digests.ts'
 import { discardOldOutcomes } from '../state/replicas/earlier-ids.ts'
@@ -49,6 +50,7 @@ import { HELD_VERSIONS_MAX } from './held-versions.ts'
 export interface SyncTargetParts extends NodeState {
   readonly applier: Applier
   readonly spares: SpareCopies
+  readonly room: EntryRoom
   readonly largeValues: LargeValueReceiver
   /** The most partitions that this node receives at the same time. */
   readonly sessionsMax: number
@@ -175,13 +177,18 @@ export class SyncTarget {
     const number = r.varint()
     const fromHash = r.uint32()
     const toHash = r.uint32()
+    const { engine, room } = this.#parts
+    const { entriesBytes } = engine
     const isReplaced = this.#replace(replica, from, body, r, fromHash, toHash)
+    // The ranges in flight from several primaries can fill the memory before a quota reaches them. The attempt ends only
+    // after a range that added data, so every attempt makes progress, and old data can always be removed.
+    const mayContinue = isReplaced && !(engine.entriesBytes > entriesBytes && room.isFarExceeded())
     if (replica.state.kind === 'learner') {
       // A failure ends the attempt, because a later range would make the failed range count as verified (R145).
-      if (isReplaced) replica.state.learner.markVerifiedUpTo(toHash)
+      if (mayContinue) replica.state.learner.markVerifiedUpTo(toHash)
       else replica.state.learner.interrupt()
     }
-    this.#answer(from, syncName, isReplaced ? SyncStatus.applied : SyncStatus.broken, number)
+    this.#answer(from, syncName, mayContinue ? SyncStatus.applied : SyncStatus.broken, number)
   }
 
   /** Handles SYNC_END, which follows the last range. @throws CacheError PROTOCOL_ERROR if the frame is malformed */

@@ -121,6 +121,14 @@ export class EntryRoom {
     return Math.max(limitBytes * WRITABLE_ROOM_SHARE_MIN, fittingBytes)
   }
 
+  /** Returns whether the entries have taken the room, and a quarter of the memory above the watermark as well. */
+  isFarExceeded(): boolean {
+    const { level, fullBytes, highBytes } = this.#parts.memory
+    if (level === 'normal') return false
+    const { heldBytes, roomBytes } = this.measure()
+    return heldBytes - roomBytes > (fullBytes - highBytes) / 4
+  }
+
   /** Divides the room again if the entries or the other memory have changed enough. Call it after storing entries. */
   divideIfChanged(): void {
     const { engine, memory } = this.#parts

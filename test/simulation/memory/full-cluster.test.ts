@@ -102,6 +102,28 @@ describe('a full cluster', () => {
     expect(await findings()).toEqual(['memory-uneven'])
   })
 
+  it.each([1, 2, 3])(
+    'does not fill a joining node that stalls between bursts of copies (seed %i)',
+    async (seed) => {
+      const node = { ...SMALL, memoryLimitBytes: 48 * MIB }
+      await start({ seed, node, eachNode: limitOf('node-4', 16) })
+      await write(1800)
+      const joining = cluster.addNode()
+      cluster.startNode(joining)
+      const levels = new Set<string | undefined>()
+      for (let stalls = 0; stalls < 100; stalls++) {
+        joining.host.pause()
+        await cluster.time.advance(200)
+        joining.host.resume()
+        await cluster.time.advance(0)
+        levels.add(joining.core?.memory.level)
+      }
+      expect(joining.core?.memory.refusalCount).toBe(0)
+      expect(levels).not.toContain('full')
+      await writeUntilBalanced()
+    },
+  )
+
   it('keeps its budgeted region and its newest entries while it replaces the replicas of a dead node', async () => {
     await start({ nodes: 4 })
     await write(900)
