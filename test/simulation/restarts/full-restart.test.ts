@@ -49,8 +49,10 @@ it.each([1, 2, 3])(
     memoryLimitBytes = 24 * MIB
     for (const one of cluster.nodes) cluster.startNode(one)
     expect(await cluster.run(sessions.mget(keys))).toEqual(keys)
+    // `has` counts as a use, so it would save old entries from an eviction that is still under way.
+    await cluster.time.advance(5000)
     const present = await cluster.run(Promise.all(keys.map((key) => pages.has(key))))
-    expect(present.slice(0, 200)).toContain(false)
+    expect(present.slice(0, 500)).not.toContain(true)
     expect(present.slice(-500)).not.toContain(false)
   },
 )
