@@ -5,9 +5,9 @@
  * Invariants:
  * - A connection may always hold ALLOWANCE_BYTES, so small calls never wait for the budget.
  * - While the budget is *congested*, no queue grows. A connection holds only the frame that it reads or writes.
- * - While memory is short, a connection takes more only if those that hold more than it hold less than FLOOR_BYTES
- *   together. The largest can therefore always finish, and no set of connections can wait for each other.
- * - While memory is short, none takes more as long as FLOOR_BYTES of writes wait for their replicas.
+ * - While memory is short, a connection takes more only if the connections that hold more than it, and the writes that
+ *   wait for their replicas, hold less than FLOOR_BYTES together. Those writes need no client to finish. So the largest
+ *   connection can always finish, and no set of connections can wait for each other.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
@@ -184,8 +184,7 @@ export class ConnectionBudget {
 
   #hasRoomFor(share: ConnectionShare): boolean {
     if (this.heldBytes + this.#writeBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
-    if (this.#writeBytes >= FLOOR_BYTES) return false
-    let aheadBytes = 0
+    let aheadBytes = this.#writeBytes
     for (const { bytes } of this.#large) if (bytes > share.bytes) aheadBytes += bytes
     return aheadBytes < FLOOR_BYTES
   }
