@@ -16,13 +16,7 @@ import type {
 } from './connection/connection-status.ts'
 import type { Stats } from './inspection/stats.ts'
 import type { KeyArguments, KeyBuilder } from './keys/key-patterns.ts'
-import type {
-  GetOrSetOptions,
-  Loader,
-  LoaderContext,
-  LoaderOfMany,
-  WrapOptions,
-} from './loading/load-options.ts'
+import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
 import type { ChannelPattern } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
@@ -69,13 +63,6 @@ import type { UpdateContext } from './updates/draft.ts'
 import type { KeyPattern, Watch } from './watches/watch.ts'
 
 /**
- * Restricts an overload to caches without a type. TypeScript settles a type as soon as a function's parameter needs it,
- * so the result of a loader that takes its context needs a type parameter of its own. All overloads have the same
- * type parameters, or TypeScript would not infer the parameters of a function that implements them.
- */
-type IfUntyped<V, T> = 0 extends 1 & V ? never : unknown extends V ? T : never
-
-/**
  * One region of a cluster. A missing entry reads as `undefined`; `null` is a value. Every method rejects with a
  * CacheError: `code` says what happened, `outcome` whether anything may have changed.
  */
@@ -106,26 +93,9 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /**
    * Returns the value, or loads and stores it. Only one of the processes that use the cluster loads a missing entry;
    * the others wait for its value. Rejects with the loader's own error if there is neither a stale value nor a
-   * fallback.
+   * fallback. If the cache has no type and the loader takes its context, name the result: `getOrSet<User>(key, load)`.
    */
-  getOrSet<T, R extends T = T, Own = never>(
-    this: { set(key: string, value: Own, options: SetOptions): unknown },
-    key: IfUntyped<Own, string>,
-    load: (context: LoaderContext<T>) => R | Promise<R>,
-    options?: GetOrSetOptions<R>,
-  ): Promise<unknown extends T ? R : T>
-  /** The same for a cache with a type, or a call with one: `getOrSet<User>(key, load)`. */
-  getOrSet<T = V, _R extends T = T, _Own = never>(
-    key: string,
-    load: Loader<T>,
-    options?: GetOrSetOptions<T>,
-  ): Promise<T>
-  /** The same for a union of caches with different types. */
-  getOrSet<T, _R extends T = T, _Own = never>(
-    key: string,
-    load: Loader<T>,
-    options?: GetOrSetOptions<T>,
-  ): Promise<T>
+  getOrSet<T = V>(key: string, load: Loader<T>, options?: GetOrSetOptions<T>): Promise<T>
   /**
    * Returns the values of many keys, and loads the missing ones with one call of the loader. Values are in the order of
    * the keys.

@@ -70,13 +70,13 @@ it('the result of ttl() can be passed as the ttl option under any compiler setti
   expect(await run(cache.ttl('a'))).toBe(Number.POSITIVE_INFINITY)
 })
 
-it('a call that takes a function infers its result, also if the function takes its context', async () => {
+it('a call that takes a function infers its result, or takes it from a type argument', async () => {
   const { cache, run } = await open()
   const find = async (_signal?: AbortSignal): Promise<User> => ({ name: 'Ada' })
   const results = await run(
     Promise.all([
       cache.getOrSet('plain', () => find()),
-      cache.getOrSet('signal', ({ signal }) => find(signal)),
+      cache.getOrSet<User>('signal', ({ signal }) => find(signal)),
       cache.getOrSet<User>('previous', ({ previous }) => previous?.value ?? find()),
       cache.wrap(async (_id: number) => find(), { key: (id) => `wrapped:${id}` })(1),
       cache.withLock('lock', (lock) => find(lock.signal)),
@@ -85,7 +85,9 @@ it('a call that takes a function infers its result, also if the function takes i
   expectTypeOf(results).toEqualTypeOf<[User, User, User, User, User]>()
   expect(results.map(({ name }) => name)).toEqual(Array(5).fill('Ada'))
 
-  const skipped = await run(cache.getOrSet('skip', async ({ key, skip }) => (key ? skip() : find())))
+  const skipped = await run(
+    cache.getOrSet<User | undefined>('skip', async ({ key, skip }) => (key ? skip() : find())),
+  )
   expectTypeOf(skipped).toEqualTypeOf<User | undefined>()
   const many = await run(
     cache.getOrSetMany(['many'], (keys, { signal }) => Promise.all(keys.map(() => find(signal)))),
@@ -98,10 +100,18 @@ it('a call that takes a function infers its result, also if the function takes i
   expect([skipped, many, typed]).toEqual([undefined, [{ name: 'Ada' }], null])
 })
 
+// Overloads that infer the result of a loader with a context would break the generic wrapper.
 it('getOrSet can be wrapped, and called on a union of caches', async () => {
   const { cache, run } = await open()
   const wrapped: Cache['getOrSet'] = (key, load, options) => cache.getOrSet(`wrapped:${key}`, load, options)
+  const timed = <A extends unknown[], R>(call: (...args: A) => R) => call
+  const throughGeneric = timed(cache.getOrSet.bind(cache))('generic', async () => 1)
+  expectTypeOf(throughGeneric).toEqualTypeOf<Promise<number>>()
   const either = [cache.region<string>('sessions'), cache.region<number>('sessions')]
-  const calls = [wrapped('k', () => 1), ...either.map((one) => one.getOrSet('union', () => 1))]
-  expect(await run(Promise.all(calls))).toEqual([1, 1, 1])
+  const calls = [
+    throughGeneric,
+    wrapped('k', () => 1),
+    ...either.map((one) => one.getOrSet('union', () => 1)),
+  ]
+  expect(await run(Promise.all(calls))).toEqual([1, 1, 1, 1])
 })
