@@ -40,7 +40,7 @@ async function findProblems(plan: Plan, limited: LimitedCluster, signal: AbortSi
   using meter = new Meter(cluster.groups)
   const problems: string[] = []
   let hasEnded = false
-  void perform(plan, cluster, meter)
+  void perform(plan, cluster, meter, (problem) => problems.push(`${meter.phase}: ${problem}`))
     .catch((error) => problems.push(`${meter.phase}: ${error.code ?? ''} ${error.message}`))
     .then(() => {
       hasEnded = true
@@ -53,7 +53,12 @@ async function findProblems(plan: Plan, limited: LimitedCluster, signal: AbortSi
   return [...cluster.deaths, ...problems]
 }
 
-async function perform(plan: Plan, cluster: LimitedCluster, meter: Meter): Promise<void> {
+async function perform(
+  plan: Plan,
+  cluster: LimitedCluster,
+  meter: Meter,
+  fail: (problem: string) => void,
+): Promise<void> {
   await cluster.start()
   const cache = await cluster.connect()
   const { refusals } = cluster
@@ -70,7 +75,7 @@ async function perform(plan: Plan, cluster: LimitedCluster, meter: Meter): Promi
     const target = cluster.node(`node${1 + ((plan.seed + at) % 3)}`)
     const phase = (part: string): void => meter.begin(`${name}: ${part}`)
     await underLoad(name, () =>
-      OPERATIONS[name]?.({ plan, cluster, target, cache, workload, pages, values, refusals, phase }),
+      OPERATIONS[name]?.({ plan, cluster, target, cache, workload, pages, values, refusals, phase, fail }),
     )
   }
   meter.begin('flush')

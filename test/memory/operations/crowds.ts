@@ -58,7 +58,7 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   say(
     `    evicted ${evicted}, ${eventCount} events, ${codes.length} errors, a bystander waited ${Math.round(waitMs)} ms`,
   )
-  assert(evictedShare <= EVICTED_SHARE_MAX, `the crowd has evicted ${evicted}`)
+  if (evictedShare > EVICTED_SHARE_MAX) scene.fail(`the crowd has evicted ${evicted}`)
   // A node may disconnect the members that hold its memory without progress.
   if (crowd.pace !== 'paused')
     for (const code of codes) refusals.count(Object.assign(new Error(code), { code }))

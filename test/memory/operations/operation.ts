@@ -25,6 +25,8 @@ export interface OperationContext {
   readonly refusals: Refusals
   /** Begins a new phase of the operation. Each phase gets its own line in the output. */
   phase(name: string): void
+  /** Fails the seed, but lets its remaining operations run. */
+  fail(problem: string): void
 }
 
 export type Operations = Readonly<Record<string, (scene: OperationContext) => Promise<void>>>
