@@ -161,7 +161,7 @@ export const SUITES: readonly Suite[] = [
     name: 'frameworks',
     minutes: 5,
     packages: words(
-      'next:tarball nitro nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session fastify',
+      'next:tarball nitro nitro-3 nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session fastify',
     ),
     covers: below('src/integrations', 'bentocache express- keyv next session- unstorage'),
   },
@@ -170,7 +170,7 @@ export const SUITES: readonly Suite[] = [
     minutes: 6,
     files: below('test/integration', 'containers/docker.test.ts'),
     packages: words(
-      'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node',
+      'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node old-versions',
     ),
     covers: words('Dockerfile package.json package-lock.json scripts/build- scripts/prepare.mjs'),
   },

@@ -64,13 +64,13 @@ export async function runExample(heading, { exports = [], packages = {} } = {}) 
 }
 
 /**
- * Starts a cluster of one node, by default on a free port.
+ * Starts a cluster of one node, by default on a free port. `settings` are added to its configuration.
  * @returns {Promise<{ address: string, close: () => Promise<void> }>}
  */
-export async function startNode(given) {
+export async function startNode(given, settings = {}) {
   const { CacheNode } = require('ringcache/node')
   const address = given ?? `127.0.0.1:${await freePort()}`
-  const config = { nodes: [{ id: 'a', address, dataDir: 'none' }], memory: { limit: '256mb' } }
+  const config = { nodes: [{ id: 'a', address, dataDir: 'none' }], memory: { limit: '256mb' }, ...settings }
   const node = await CacheNode.start({ config, nodeId: 'a', log: SILENT })
   await node.whenServing(120_000)
   return { address, close: () => node.close() }
