@@ -16,6 +16,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   'get-or-set': () => import('./get-or-set.ts'),
   'hit-ratio': () => import('./hit-ratio.ts'),
   idle: () => import('./idle.ts'),
+  instructions: () => import('./instructions.ts'),
   invalidator: () => import('./invalidator.ts'),
   latency: () => import('./latency.ts'),
   'like-for-like': () => import('./like-for-like.ts'),

@@ -1,0 +1,79 @@
+/**
+ * Runs a Node.js process under callgrind, and counts the instructions of its main thread. V8's compilers run on other
+ * threads and so are left out, whereas its garbage collector is made to run on the main thread. Timers are left out
+ * too, because callgrind slows the calls down but not the clock.
+ */
+
+import { type ChildProcess, execFile } from 'node:child_process'
+import { copyFileSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { Launched } from '../../test/harness/processes.ts'
+import { instructionsByFunction } from './callgrind-file.ts'
+
+const CALLGRIND = [
+  ...[
+    '--quiet',
+    '--tool=callgrind',
+    '--instr-atstart=no',
+    '--smc-check=all-non-file',
+    '--separate-threads=yes',
+  ],
+  ...['--toggle-collect=node::Environment::RunTimers*', '--collect-atstart=yes'],
+]
+/** The first two flags give names to compiled functions and to V8's builtins. */
+const NODE = ['--perf-basic-prof', '--no-short-builtin-calls', '--single-threaded-gc', '--hash-seed=1']
+
+export class CountedProcess implements AsyncDisposable {
+  readonly #process: Launched
+  readonly #folder: string
+  #dumpCount = 0
+
+  constructor(args: readonly string[], folder: string) {
+    this.#folder = folder
+    this.#process = new Launched('valgrind', [...CALLGRIND, process.execPath, ...NODE, ...args], {
+      cwd: folder,
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    })
+  }
+
+  get child(): ChildProcess {
+    return this.#process.child
+  }
+
+  /** The process runs several times as fast until this is called. */
+  instrument(): Promise<void> {
+    return this.#control('--instr=on')
+  }
+
+  resetCounts(): Promise<void> {
+    return this.#control('--zero')
+  }
+
+  /**
+   * Returns the instructions of each function since `resetCounts`.
+   * @param keepAt the path at which to keep callgrind's file, and with the ending `.map` the names of its addresses
+   */
+  async takeCounts(keepAt: string | undefined): Promise<Map<string, number>> {
+    await this.#control('--dump')
+    const file = join(this.#folder, `callgrind.out.${this.child.pid}.${++this.#dumpCount}-01`)
+    if (keepAt !== undefined) {
+      copyFileSync(file, keepAt)
+      copyFileSync(this.#namesFile, `${keepAt}.map`)
+    }
+    return instructionsByFunction(readFileSync(file, 'utf8'), readFileSync(this.#namesFile, 'utf8'))
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#process.stop(0)
+    rmSync(this.#namesFile, { force: true })
+  }
+
+  get #namesFile(): string {
+    return `/tmp/perf-${this.child.pid}.map`
+  }
+
+  async #control(option: string): Promise<void> {
+    await promisify(execFile)('callgrind_control', [option, String(this.child.pid)])
+  }
+}
