@@ -13,7 +13,7 @@ import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
 import { groupModules } from './build-chunks.mjs'
-import { inAscii, writeLicences } from './build-output.mjs'
+import { finishBundles, writeLicences } from './build-output.mjs'
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
@@ -116,8 +116,7 @@ const { metafile } = await build({
   splitting: true,
   plugins: [grouped, places],
 })
-for (const file of Object.keys(metafile.outputs))
-  fs.writeFileSync(file, inAscii(fs.readFileSync(file, 'utf8')))
+await finishBundles(metafile)
 // Each script for a thread or child process is bundled as one self-contained file. Sharing code with these scripts
 // would split the main build into more chunks.
 await build({ ...settings, entryPoints: programs })

@@ -2,11 +2,18 @@
 
 import fs from 'node:fs'
 import path from 'node:path'
+import { withConstants } from './build-constants.mjs'
+
+/** Rewrites the ECMAScript modules that esbuild has written according to its `metafile`, so that they run faster. */
+export async function finishBundles({ outputs }) {
+  const files = new Map(Object.keys(outputs).map((file) => [file, fs.readFileSync(file, 'utf8')]))
+  for (const [file, code] of await withConstants(files)) fs.writeFileSync(file, inAscii(code))
+}
 
 /**
  * Replaces the non-ASCII characters that esbuild leaves in comments and regular expressions despite `charset: 'ascii'`.
  */
-export function inAscii(code) {
+function inAscii(code) {
   const signs = { '−': '-', '∞': 'Infinity', '×': '*', '±': '+/-', '→': '->' }
   return code
     .replace(/^ *(\/\*\*|\*|\/\/) .*/gm, (comment) => comment.replace(/[−∞×±→]/g, (sign) => signs[sign]))

@@ -11,7 +11,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { inAscii, writeLicences } from './build-output.mjs'
+import { finishBundles, writeLicences } from './build-output.mjs'
 import { prepare, root, runScript } from './prepare.mjs'
 
 runScript(prepare)
@@ -96,8 +96,7 @@ async function buildModules(target) {
     splitting: true,
     plugins,
   })
-  for (const file of Object.keys(metafile.outputs))
-    fs.writeFileSync(file, inAscii(fs.readFileSync(file, 'utf8')))
+  await finishBundles(metafile)
   writeLicences(outdir, [metafile])
 }
 

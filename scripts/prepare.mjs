@@ -143,6 +143,7 @@ function sources() {
     'package.json',
     'package-lock.json',
     'scripts/build-chunks.mjs',
+    'scripts/build-constants.mjs',
     'scripts/build-lib.mjs',
     'scripts/build-output.mjs',
     'scripts/build-commonjs.mjs',
