@@ -23,6 +23,10 @@ const CALLGRIND = [
 ]
 /** The first two flags give names to compiled functions and to V8's builtins. */
 const NODE = ['--perf-basic-prof', '--no-short-builtin-calls', '--single-threaded-gc', '--hash-seed=1']
+/** With V8's own thresholds, some functions would need a warm-up of many minutes to reach their final code. */
+const OPTIMIZE_SOON = process.version.startsWith('v20.')
+  ? '--interrupt-budget=16000'
+  : '--invocation-count-for-turbofan=1000'
 
 export class CountedProcess implements AsyncDisposable {
   readonly #process: Launched
@@ -31,7 +35,7 @@ export class CountedProcess implements AsyncDisposable {
 
   constructor(args: readonly string[], folder: string) {
     this.#folder = folder
-    this.#process = new Launched('valgrind', [...CALLGRIND, process.execPath, ...NODE, ...args], {
+    this.#process = new Launched('valgrind', [...CALLGRIND, process.execPath, ...NODE, OPTIMIZE_SOON, ...args], {
       cwd: folder,
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     })
