@@ -70,7 +70,7 @@ export class Dispatcher {
    */
   read(context: OperationContext, copies: ReadCopies | undefined): void {
     const { op, body, requestId } = context
-    const { engine, clock, limits } = this.#ports
+    const { engine, limits } = this.#ports
     checkKey(op, limits.keyBytesMax)
     const replica = this.replicas.replicaForRead(op, body)
     const isCoherent = this.replicas.isCoherent(op)
@@ -78,7 +78,7 @@ export class Dispatcher {
       this.#readAndDeferAnswer(replica, context)
       return
     }
-    const nowMs = replica.clock.nowMs(clock.monotonicMs())
+    const nowMs = replica.clock.nowMs(context.nowMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.lookup.findVisible(replica, op, body, hash, nowMs)
     const mustWaitForCoherence =

@@ -26,6 +26,11 @@ export interface OperationContext {
   requestId: number
   timeoutMs: number
   /**
+   * The monotonic time, read after the frame arrived. Consecutive reads share one reading, because reading the clock
+   * costs as much as a look-up.
+   */
+  nowMs: number
+  /**
    * Whether the operation may wait for another client. It is false if too many operations of the stream wait already.
    */
   canWait: boolean

@@ -170,6 +170,7 @@ export class RequestRunner implements SessionHandlers, Holder {
       body: NO_BODY,
       requestId: 0,
       timeoutMs: 0,
+      nowMs: 0,
       canWait: false,
       isLast: false,
       afterResponse: undefined,
@@ -191,7 +192,7 @@ export class RequestRunner implements SessionHandlers, Holder {
       write: (plane, op, body, requestId, staged) => {
         // The access rules may have changed while the value was copied to the replicas.
         access.check(op, body)
-        this.#writes.write(plane, op, body, requestId, this.#timeoutMs(op), staged)
+        this.#writes.write(plane, op, body, requestId, clock.monotonicMs() + this.#timeoutMs(op), staged)
       },
       onRefused: (requestId, error) => this.#results.sendError(requestId, error),
       onUploadUsed: (requestId, bytes, sinceMs) => this.calls.recordLargeValue(requestId, bytes, sinceMs),
@@ -251,7 +252,7 @@ export class RequestRunner implements SessionHandlers, Holder {
         const arrivedMs = this.calls.recordArrival(nowMs)
         if (this.#requests.isEmpty && !this.#isBusy) {
           this.#requests.borrow(body, arrivedMs)
-          this.#beginRequest()
+          this.#beginRequest(nowMs)
         } else this.#requests.push(body, arrivedMs)
         this.runQueue(nowMs)
         if (this.#requests.leaveSocket()) this.#share.update()
@@ -286,10 +287,12 @@ export class RequestRunner implements SessionHandlers, Holder {
     this.calls.begin(nowMs)
     this.#slice.begin(nowMs)
     this.#isBusy = true
+    this.#context.nowMs = nowMs
     try {
       while (!this.#requests.isEmpty && !this.#slice.isOver && !this.#isBlocked()) {
         if (this.#requests.body === undefined && !this.#nextRequest()) break
         this.#runOperations()
+        if (!this.#requests.isEmpty) this.#context.nowMs = this.#ports.clock.monotonicMs()
       }
     } catch (error) {
       this.#connection.refuse(toCacheError(error))
@@ -343,8 +346,16 @@ export class RequestRunner implements SessionHandlers, Holder {
   }
 
   write(plane: DataPlane): void {
-    const { op, body, requestId, timeoutMs } = this.#context
-    const effect = this.#writes.write(plane, op, body, requestId, timeoutMs, undefined, this.#mayChangeData)
+    const { op, body, requestId, timeoutMs, nowMs } = this.#context
+    const effect = this.#writes.write(
+      plane,
+      op,
+      body,
+      requestId,
+      nowMs + timeoutMs,
+      undefined,
+      this.#mayChangeData,
+    )
     if (effect === 'notExecuted') this.#askToResend(requestId)
     else if (effect === 'unchanged') this.#followedRequests.recordUnlogged(requestId, effect)
     else if (effect === 'postponed') this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
@@ -400,7 +411,7 @@ export class RequestRunner implements SessionHandlers, Holder {
         case undefined:
           return false
         case FrameType.request:
-          this.#beginRequest()
+          this.#beginRequest(this.#context.nowMs)
           return true
         case FrameType.upload:
           this.#receiveChunk(requests.reader)
@@ -411,10 +422,11 @@ export class RequestRunner implements SessionHandlers, Holder {
     }
   }
 
-  #beginRequest(): void {
+  #beginRequest(nowMs: number): void {
     const { firstIncomplete, arrivedMs } = this.#requests
     const plane = this.#ports.dataPlane()
-    if (plane !== undefined && firstIncomplete > 0) this.#writes.advanceWatermark(plane, firstIncomplete)
+    if (plane !== undefined && firstIncomplete > 0)
+      this.#writes.advanceWatermark(plane, firstIncomplete, nowMs)
     this.calls.arrivedMs = arrivedMs
     this.#frameCount = 0
   }
@@ -423,15 +435,18 @@ export class RequestRunner implements SessionHandlers, Holder {
   #runOperations(): void {
     const requests = this.#requests
     const { op } = requests
-    this.#ports.dataPlane()?.replicator.selfFencing.refresh()
+    const context = this.#context
+    const { clock, work } = this.#ports
+    this.#ports.dataPlane()?.replicator.selfFencing.refresh(context.nowMs)
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.nextOperation()
       if (++this.#frameCount === OPERATIONS_PER_CHECK) this.#batchMs = requests.arrivedMs
       if (++this.#uncheckedCount === OPERATIONS_PER_CHECK) {
         this.#uncheckedCount = 0
         this.#slice.check(OPERATIONS_PER_CHECK * OPERATION_MS_MIN)
+        context.nowMs = clock.monotonicMs()
         // These operations take about as long as a call that has a frame of its own.
-        if (this.#hasCalls) this.#ports.work.recordCall(this.#ports.clock.monotonicMs(), false)
+        if (this.#hasCalls) work.recordCall(context.nowMs, false)
       }
       const { requestId } = requests
       this.#followedRequests.begin(requestId)
@@ -449,13 +464,16 @@ export class RequestRunner implements SessionHandlers, Holder {
         this.#askToResend(requestId)
         continue
       }
-      if (specOf(op.opcode).keepsFrame) requests.copyIfBorrowed()
+      const spec = specOf(op.opcode)
+      if (spec.keepsFrame) requests.copyIfBorrowed()
       this.features.copies?.feed.deferNotices()
       this.#execute(op, requests.body ?? NO_BODY, requestId)
       this.features.copies?.feed.releaseNotices()
-      if (specOf(op.opcode).isSlow || this.#ports.work.uncheckedRemovals >= STEP_ENTRIES)
-        this.#slice.check(OPERATION_MS_MIN)
-      if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= ALLOWANCE_BYTES) continue
+      if (spec.isSlow || work.uncheckedRemovals >= STEP_ENTRIES) this.#slice.check(OPERATION_MS_MIN)
+      if (!requests.hasNext) break
+      // A read must not use a time before that of an earlier write.
+      if (spec.kind !== 'read') context.nowMs = clock.monotonicMs()
+      if (this.#responses.bytes + this.#results.heldBytes <= ALLOWANCE_BYTES) continue
       if (this.#responses.isFull || this.#isBlocked() || this.#share.budget.isCongested) {
         this.#responses.flush(0)
         this.#slice.check(0)

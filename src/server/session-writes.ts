@@ -46,7 +46,7 @@ export class SessionWrites {
     op: Operation,
     body: Uint8Array,
     requestId: number,
-    timeoutMs: number,
+    deadlineMs: number,
     staged: StagedValue | undefined,
     mayChange = true,
   ): WriteDisposition {
@@ -62,7 +62,7 @@ export class SessionWrites {
       sessionHigh: isOwnSession ? this.#sessionHigh : sessionIdHalf(op.session, 1),
       requestId,
       sink: this.#results,
-      deadlineMs: this.#clock.monotonicMs() + timeoutMs,
+      deadlineMs,
       staged,
       mayChange,
     }
@@ -92,7 +92,7 @@ export class SessionWrites {
   }
 
   /** Lets the nodes forget the results of operations below `firstIncomplete`, which the client will not retry. */
-  advanceWatermark(plane: DataPlane, firstIncomplete: number): void {
+  advanceWatermark(plane: DataPlane, firstIncomplete: number, nowMs: number): void {
     // A full session table is no error here, because the frame's reads must still run. Its writes are refused later.
     if (this.#ownSession?.isReleased !== false)
       this.#ownSession = plane.replicator.operations.open(this.#sessionLow, this.#sessionHigh, this.#host)
@@ -100,7 +100,7 @@ export class SessionWrites {
     // The session must not live longer here than at the followers, so they are told whenever its lifetime is extended.
     // That happens if the watermark advances, or if this node has kept the session only as a follower.
     if (session !== undefined && (firstIncomplete > session.watermark || session.hasGrace))
-      this.#announceWatermark(plane, session, firstIncomplete)
+      this.#announceWatermark(plane, session, firstIncomplete, nowMs)
   }
 
   /** Forgets the other sessions that the stream no longer uses, so that an old stream does not reach their limit. */
@@ -109,8 +109,13 @@ export class SessionWrites {
       if (nowMs - usedMs >= SESSION_IDLE_MS) this.#foreignSessions.delete(session)
   }
 
-  #announceWatermark({ replicator }: DataPlane, session: SessionOutcomes, watermark: number): void {
-    session.lastWriteMs = this.#clock.monotonicMs()
+  #announceWatermark(
+    { replicator }: DataPlane,
+    session: SessionOutcomes,
+    watermark: number,
+    nowMs: number,
+  ): void {
+    session.lastWriteMs = nowMs
     session.hasGrace = false
     replicator.advanceWatermark(session, watermark)
   }
@@ -127,14 +132,15 @@ export class SessionWrites {
         `ids of more than ${FOREIGN_SESSIONS_MAX} other sessions on one stream; use the stream's own`,
       )
     }
-    this.#foreignSessions.set(session, this.#clock.monotonicMs())
+    const nowMs = this.#clock.monotonicMs()
+    this.#foreignSessions.set(session, nowMs)
     if (counter === 0) return
     const { operations } = plane.replicator
     const outcomes = operations.open(sessionIdHalf(session, 0), sessionIdHalf(session, 1), this.#host)
     if (outcomes?.watermark !== 0) return
     const watermark = outcomes.watermarkAround(counter)
     if (watermark > 0 && plane.assumedWatermarks.areAllowed(plane.topology))
-      this.#announceWatermark(plane, outcomes, watermark)
+      this.#announceWatermark(plane, outcomes, watermark, nowMs)
   }
 }
 

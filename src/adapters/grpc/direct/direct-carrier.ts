@@ -64,6 +64,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   /** Whether the last read has filled its buffer, so that more data is probably there. */
   #hasMore = false
   #hasActivity = true
+  #hasSentSinceRead = false
   #queuedBytesAtCheck = 0
 
   /** @param lastFrame the frame with which this end signals that it has finished sending */
@@ -118,6 +119,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
 
   send(message: Uint8Array): void {
     if (!this.socket.destroyed) this.#outflow.send(message)
+    this.#hasSentSinceRead = !this.#outflow.awaitsWindow
     if (!this.#isReading) this.#stopOrStartReading()
   }
 
@@ -230,7 +232,8 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     this.#hasMore = end === bytes.length
     try {
       this.readFrames(bytes, end)
-      this.#pings.arrived()
+      this.#pings.arrived(this.#hasSentSinceRead)
+      this.#hasSentSinceRead = false
       if (this.inflow.heldBytes > 0) this.#stopOrStartReading()
     } catch (error) {
       this.#fail(toCacheError(error))

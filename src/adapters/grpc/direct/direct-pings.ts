@@ -81,11 +81,14 @@ export class DirectPings {
   /**
    * Notifies the listeners, and sends a PING if this end has been silent. Call this method after handling the bytes of
    * each read.
+   * @param hasSent whether this end has sent a message since the previous read. It is then not silent, and saves
+   * reading the clock.
    */
-  arrived(): void {
+  arrived(hasSent = false): void {
     const listeners = this.#listeners
     this.#listeners = undefined
     if (listeners !== undefined) for (const onActivity of listeners) onActivity()
+    if (hasSent) return
     const nowMs = performance.now()
     if (nowMs - this.#signCheckedMs >= SIGN_MS) this.#checkSign(nowMs)
     if (nowMs - this.#checkedMs < CHECK_MS) return
