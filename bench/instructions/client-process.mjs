@@ -19,5 +19,7 @@ async function repeat(call, count) {
 }
 
 await repeat(calls.set, KEY_COUNT)
-process.on('message', ({ call, count }) => repeat(calls[call], count).then(() => process.send('done')))
+process.on('message', ({ call, count }) => {
+  if (call !== undefined) void repeat(calls[call], count).then(() => process.send('done'))
+})
 process.send('ready')

@@ -1,12 +1,11 @@
 /**
- * Runs a Node.js process under callgrind, and counts the instructions of its main thread. V8's compilers run on other
- * threads and so are left out, whereas its garbage collector is made to run on the main thread. Timers are left out
- * too, because callgrind slows the calls down but not the clock.
+ * Runs a Node.js process under callgrind, and counts the instructions of its main thread. That leaves out V8's
+ * compilers, which run on other threads. Timers are left out too.
  */
 
 import { type ChildProcess, execFile } from 'node:child_process'
 import { copyFileSync, readFileSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
 import { Launched } from '../../test/harness/processes.ts'
 import { instructionsByFunction } from './callgrind-file.ts'
@@ -22,11 +21,12 @@ const CALLGRIND = [
   ...['--toggle-collect=node::Environment::RunTimers*', '--collect-atstart=yes'],
 ]
 /** The first two flags give names to compiled functions and to V8's builtins. */
-const NODE = ['--perf-basic-prof', '--no-short-builtin-calls', '--single-threaded-gc', '--hash-seed=1']
+const NODE = ['--perf-basic-prof', '--no-short-builtin-calls', '--hash-seed=1', '--min-semi-space-size=16']
 /** With V8's own thresholds, some functions would need a warm-up of many minutes to reach their final code. */
 const OPTIMIZE_SOON = process.version.startsWith('v20.')
   ? '--interrupt-budget=16000'
   : '--invocation-count-for-turbofan=1000'
+const SLOW_CLOCK = `--import=${new URL('./slow-clock.mjs', import.meta.url)}`
 
 export class CountedProcess implements AsyncDisposable {
   readonly #process: Launched
@@ -35,14 +35,22 @@ export class CountedProcess implements AsyncDisposable {
 
   constructor(args: readonly string[], folder: string) {
     this.#folder = folder
-    this.#process = new Launched('valgrind', [...CALLGRIND, process.execPath, ...NODE, OPTIMIZE_SOON, ...args], {
-      cwd: folder,
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    })
+    this.#process = new Launched(
+      'valgrind',
+      [...CALLGRIND, process.execPath, ...NODE, OPTIMIZE_SOON, SLOW_CLOCK, ...args],
+      {
+        cwd: folder,
+        stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+      },
+    )
   }
 
   get child(): ChildProcess {
     return this.#process.child
+  }
+
+  slowClock(): void {
+    this.child.send('slow the clock')
   }
 
   /** The process runs several times as fast until this is called. */
@@ -50,27 +58,17 @@ export class CountedProcess implements AsyncDisposable {
     return this.#control('--instr=on')
   }
 
-  resetCounts(): Promise<void> {
-    return this.#control('--zero')
-  }
-
-  /**
-   * Returns the instructions of each function since `resetCounts`.
-   * @param keepAt the path at which to keep callgrind's file, and with the ending `.map` the names of its addresses
-   */
-  async takeCounts(keepAt: string | undefined): Promise<Map<string, number>> {
+  /** Returns the instructions of each function since the previous call. */
+  async takeCounts(): Promise<Map<string, number>> {
     await this.#control('--dump')
     const file = join(this.#folder, `callgrind.out.${this.child.pid}.${++this.#dumpCount}-01`)
-    if (keepAt !== undefined) {
-      copyFileSync(file, keepAt)
-      copyFileSync(this.#namesFile, `${keepAt}.map`)
-    }
     return instructionsByFunction(readFileSync(file, 'utf8'), readFileSync(this.#namesFile, 'utf8'))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#process.stop(0)
-    rmSync(this.#namesFile, { force: true })
+    copyFileSync(this.#namesFile, join(this.#folder, basename(this.#namesFile)))
+    rmSync(this.#namesFile)
   }
 
   get #namesFile(): string {
