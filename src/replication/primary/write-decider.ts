@@ -83,6 +83,10 @@ export class WriteDecider {
       features.writes.decidePartitionWrite(write)
       return
     }
+    if (op.opcode === Opcode.set && !this.#dependsOnEntry(op)) {
+      this.#set(write, undefined)
+      return
+    }
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     let storedEntry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     const freshness = storedEntry === NO_ENTRY ? Freshness.gone : engine.freshness(storedEntry, nowMs)
@@ -133,6 +137,18 @@ export class WriteDecider {
         if (specOf(op.opcode).result === 'answer') this.#decideWithResult(write)
         else features.writes.decideKeyWrite(write, hash, storedEntry, entry)
     }
+  }
+
+  /** Whether a set has to look at the entry that it replaces. */
+  #dependsOnEntry(op: Operation): boolean {
+    const hasCondition = op.condition !== ConditionCode.none || op.turn >= 0
+    const mayBeReserved = op.roles !== undefined && this.#parts.engine.hasReserved
+    return hasCondition || keepsExpiry(op) || mayBeReserved || this.#mayBeWatched()
+  }
+
+  /** Whether a watch has to see the expiry of an entry that is replaced before its removal was due. */
+  #mayBeWatched(): boolean {
+    return this.#log.lending.lastWatchedMs > Number.NEGATIVE_INFINITY
   }
 
   #fieldsForRewrite(entry: EntryIndex, codec: number): SetFields {
@@ -291,7 +307,7 @@ export class WriteDecider {
     const { replica, outcome } = write
     const { atomic, expiryAndEviction } = this.#parts
     // This reads the group twice, so it is done only where a watch could miss the expiry.
-    if (replica.lastWatchedMs > Number.NEGATIVE_INFINITY)
+    if (this.#mayBeWatched())
       for (const entry of atomic.storedEntries(write)) expiryAndEviction.expireIfDue(entry, write.nowMs)
     const failedCheckIndex = atomic.decide(write)
     const w = this.#newEffect()
