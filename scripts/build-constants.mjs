@@ -38,8 +38,16 @@ export async function withConstants(files) {
         return `const ${copies};\nexport { ${names.map(([, name], at) => `$${at} as ${name}`).join(', ')} };`
       })
   return new Map(
-    [...files].map(([file, code]) => [file, rewrite(code, changingByName.get(path.basename(file)))]),
+    [...files].map(([file, code]) => [
+      file,
+      withBuffer(rewrite(code, changingByName.get(path.basename(file)))),
+    ]),
   )
+}
+
+/** Node.js defines the global `Buffer` as a getter, which optimized code would have to call at each use. */
+function withBuffer(code) {
+  return /\bBuffer\./.test(code) ? `import { Buffer } from "node:buffer";\n${code}` : code
 }
 
 /** Finds the variables that are assigned later, by having esbuild warn about each assignment to a constant. */

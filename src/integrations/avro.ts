@@ -7,7 +7,7 @@
  */
 
 import avsc from 'avsc'
-import { asBuffer } from '../client/codecs/compression.ts'
+import { asBuffer } from '../client/codecs/buffers.ts'
 import { type Serializer, ValueMismatch } from '../client/codecs/value-format.ts'
 import { pathText } from '../client/formats/standard-schema.ts'
 import { invalidArgument } from '../kernel/errors.ts'

@@ -9,6 +9,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { word } from '../../kernel/hash.ts'
 import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 import { lz4 } from '../late-packages.ts'
+import { asBuffer } from './buffers.ts'
 
 const PREFIX_BYTES = 4
 /** An LZ4 block expands to at most 255 times its length. */
@@ -118,9 +119,4 @@ export function readRawBytes(r: ByteReader): number {
   } catch (cause) {
     throw new CacheError('SERIALIZATION', 'a compressed value is damaged', { cause })
   }
-}
-
-/** Returns a Buffer over the same memory. */
-export function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }

@@ -25,7 +25,7 @@ import type { MasterKey } from '../../security/encryption-keys.ts'
 import type { KeyRing } from '../../security/key-ring.ts'
 import { Codec } from '../../wire/operations.ts'
 import { KEY_BUFFER_BYTES, type RegionHandle, writeStoredKey } from '../calls/target.ts'
-import { asBuffer } from './compression.ts'
+import { asBuffer } from './buffers.ts'
 import {
   COUNTER_BYTES,
   ENCRYPTED_FORMAT_VERSION,

@@ -11,7 +11,7 @@
 import type { Packr } from 'msgpackr'
 import { CacheError } from '../../kernel/errors.ts'
 import { msgpackr } from '../late-packages.ts'
-import { asBuffer } from './compression.ts'
+import { asBuffer } from './buffers.ts'
 import { readGraph } from './graph-reader.ts'
 import { writeGraph } from './graph-writer.ts'
 import { NOT_PLAIN, PlainReader } from './plain-reader.ts'

@@ -15,7 +15,8 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { asBuffer, compress, decompress, freeResult, readRawBytes } from './compression.ts'
+import { asBuffer, copyToBuffer } from './buffers.ts'
+import { compress, decompress, freeResult, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
 import { KeyFetchNeeded } from './late-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
@@ -321,7 +322,7 @@ export class ValueCodec implements ByteRange {
       case Codec.bytes: {
         // Copy bytes that are not owned, because the memory of the frame is reused.
         const view = bytes.subarray(start, end)
-        if (codec & BUFFER_BIT) return owned ? asBuffer(view) : Buffer.from(view)
+        if (codec & BUFFER_BIT) return owned ? asBuffer(view) : copyToBuffer(view)
         return owned ? new Uint8Array(view.buffer, view.byteOffset, view.length) : new Uint8Array(view)
       }
       case Codec.counter:

@@ -304,10 +304,7 @@ export class Connection implements RoutedConnection {
     const state = this.#state
     if (!('stream' in state) || state.stream !== stream) return
     try {
-      // Text is read faster from a Buffer than from a plain Uint8Array.
-      const r = this.#reader.reset(
-        Buffer.isBuffer(body) ? body : Buffer.from(body.buffer, body.byteOffset, body.byteLength),
-      )
+      const r = this.#reader.reset(body)
       const type = r.uint8()
       if (type === FrameType.response && state.kind !== 'connecting') this.#onResponse(r)
       else this.#onOtherFrame(type, r, state.kind)

@@ -16,6 +16,7 @@ import { LOADING_VERSION, NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/p
 import { expectStatus } from '../calls/read-call.ts'
 import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
+import { copyToBuffer } from '../codecs/buffers.ts'
 import { ABSENCE, type ValueCodec } from '../codecs/value-codec.ts'
 import { type CopyPool, POOLED_BYTES_MIN } from '../connection/copy-pool.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
@@ -96,8 +97,7 @@ export class SetMutation extends Mutation {
         : valueCodec.bytes.subarray(valueCodec.start, valueCodec.end)
     this.copy = length >= POOLED_BYTES_MIN ? copyPool?.copy(encoded) : undefined
     this.isInline = length <= INLINE_SET_BYTES_MAX
-    this.value = this.copy?.bytes ?? Buffer.allocUnsafe(length)
-    if (this.copy === undefined) this.value.set(encoded)
+    this.value = this.copy?.bytes ?? copyToBuffer(encoded)
     this.codec = valueCodec.codec
   }
 

@@ -5,7 +5,7 @@
  */
 
 import { isUtf8 } from 'node:buffer'
-import { asBuffer } from '../../client/codecs/compression.ts'
+import { asBuffer } from '../../client/codecs/buffers.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import { JSON_ABSENCE, ValueCodec, type ValueCodecOptions } from '../../client/codecs/value-codec.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
