@@ -68,9 +68,8 @@ export class Downloads {
 
   /** Sends chunks until the stream's buffer is full. */
   pump(): void {
-    while (!this.#isFull) {
-      const download = this.#active.shift()
-      if (download === undefined) return
+    while (!this.#isFull && this.#active.length > 0) {
+      const download = this.#active.shift() as Download
       if (download.offset === 0) this.#events?.beginning()
       const { value } = download
       const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, value.totalBytes - download.offset)

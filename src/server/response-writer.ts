@@ -40,6 +40,10 @@ export class ResponseWriter {
   #attachedBytes = 0
   #isFlushScheduled = false
   #closed = false
+  readonly #runScheduledFlush = (): void => {
+    this.#isFlushScheduled = false
+    if (!this.#closed) this.flush(0)
+  }
 
   /** @param beforeSend sends the frames that a response must not overtake */
   constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'nextTurn'>, beforeSend: () => void) {
@@ -112,10 +116,7 @@ export class ResponseWriter {
     if (this.#isFlushScheduled) return
     this.#isFlushScheduled = true
     // Acknowledgements of several replicas may be ready to read. Waiting a turn lets their results share a frame.
-    this.#scheduler.nextTurn(() => {
-      this.#isFlushScheduled = false
-      if (!this.#closed) this.flush(0)
-    })
+    this.#scheduler.nextTurn(this.#runScheduledFlush)
   }
 
   /** Disables delayed sending. */

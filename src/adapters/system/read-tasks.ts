@@ -7,6 +7,8 @@
  * such reads are rare.
  */
 
+import { TaskList } from '../../kernel/timing/task-list.ts'
+
 /**
  * Every 11th to 17th call of `tryAdd` is sampled, to see whether another socket read follows in the same event-loop
  * turn. The interval varies, because a fixed interval could happen to sample only the last read of each turn.
@@ -24,7 +26,7 @@ const SCORE_MAX = 16
 const ACCEPTING_SCORE_MIN = 6
 
 export class ReadTasks {
-  readonly #tasks: (() => void)[] = []
+  readonly #tasks = new TaskList()
   #isReading = false
   #isSampling = false
   #interval: number = SAMPLE_INTERVAL.min
@@ -59,7 +61,7 @@ export class ReadTasks {
       setImmediate(this.#endSample)
     }
     if (this.#score < ACCEPTING_SCORE_MIN) return false
-    this.#tasks.push(task)
+    this.#tasks.add(task)
     return true
   }
 
@@ -67,7 +69,7 @@ export class ReadTasks {
   #runTasks(): void {
     if (this.#tasks.length === 0) return
     try {
-      this.#tasks.shift()?.()
+      this.#tasks.runFirst()
     } finally {
       this.#runTasks()
     }

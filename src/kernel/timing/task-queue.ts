@@ -4,11 +4,13 @@
  */
 
 import type { Scheduler } from '../scheduler.ts'
+import { TaskList } from './task-list.ts'
 
 export class TaskQueue {
   readonly #scheduler: Pick<Scheduler, 'nextTurn'>
   readonly #width: number
-  #waiting: (() => void)[] = []
+  readonly #waiting = new TaskList()
+  #isScheduled = false
 
   /** @param width how many tasks run in one turn of the event loop */
   constructor(scheduler: Pick<Scheduler, 'nextTurn'>, width = 1) {
@@ -22,18 +24,20 @@ export class TaskQueue {
 
   /** Queues `work` to run in a later event-loop turn, after the tasks that are already queued. */
   enqueue(work: () => void): void {
-    if (this.#waiting.push(work) === 1) this.#scheduler.nextTurn(this.#next)
+    this.#waiting.add(work)
+    if (!this.#isScheduled) this.#schedule()
+  }
+
+  #schedule(): void {
+    this.#isScheduled = this.#waiting.length > 0
+    if (this.#isScheduled) this.#scheduler.nextTurn(this.#next)
   }
 
   readonly #next = (): void => {
-    const waiting = this.#waiting
-    const count = Math.min(this.#width, waiting.length)
-    let done = 0
     try {
-      while (done < count) waiting[done++]?.()
+      for (let left = Math.min(this.#width, this.#waiting.length); left > 0; left--) this.#waiting.runFirst()
     } finally {
-      this.#waiting = waiting.slice(done)
-      if (this.#waiting.length > 0) this.#scheduler.nextTurn(this.#next)
+      this.#schedule()
     }
   }
 }
