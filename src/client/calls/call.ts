@@ -159,7 +159,7 @@ export abstract class OneRead<T> extends OneCall<T> {
     return false
   }
 
-  get isSingleRead(): true {
+  get mayBeSentAtOnce(): true {
     return true
   }
 

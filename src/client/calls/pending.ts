@@ -52,8 +52,8 @@ export interface Call {
   readonly mayBePublished?: boolean
   /** Identifies the channel to which the call publishes messages. */
   readonly channel?: string | undefined
-  /** Whether the call reads exactly one key. */
-  readonly isSingleRead?: boolean
+  /** Whether the call has exactly one operation, and can be sent before the end of its event-loop turn. */
+  readonly mayBeSentAtOnce?: boolean
   /** `bulk` if the value may be too large for an operations stream. */
   readonly lane: 'operations' | 'bulk'
   /** A ReadCode that says which replicas may answer. */

@@ -99,6 +99,11 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     return this.#mutation.upload === undefined ? 'operations' : 'bulk'
   }
 
+  /** A write with a signal waits, because it can still be withdrawn until it is sent. */
+  get mayBeSentAtOnce(): boolean {
+    return this.onSettled === undefined
+  }
+
   get origin(): unknown {
     return this
   }

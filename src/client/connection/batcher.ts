@@ -5,7 +5,8 @@
  * event-loop turn, even if earlier frames are unanswered. It keeps filling until the next response in two cases
  * (kernel/timing/round-trips.ts): the node has more than a round trip's worth of work, or its answer is overdue. So batches
  * grow with the load without adding a round trip to any call. If the application awaits one call after the other, there is
- * nothing to batch, so a read of one key is sent at once. A write waits, so that an abort in its turn has a known outcome.
+ * nothing to batch, so a call on one key is sent at once. A write with a signal waits, so that an abort in its turn has a
+ * known outcome.
  *
  * Frames are numbered, and a node responds to each numbered frame at once. Results that wait for a quorum follow later,
  * in any order. For a frame of only writes, the immediate response would often be empty. So if the node is nearby and
@@ -167,7 +168,7 @@ export class Batcher {
     pending?.recordAttempt(link, this.ring, id, target)
     this.#sequentialCount = budget.count === 1 ? Math.min(this.#sequentialCount + 1, SEQUENTIAL_CALLS) : 0
     if (this.#flushScheduled || this.#stream === undefined) return
-    if (this.#sequentialCount === SEQUENTIAL_CALLS && call.isSingleRead === true) this.#sendFrames()
+    if (this.#sequentialCount === SEQUENTIAL_CALLS && call.mayBeSentAtOnce === true) this.#sendFrames()
     else if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#scheduleFlush()
   }
 
