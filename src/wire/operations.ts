@@ -583,7 +583,7 @@ export function beginRequest(
  * Sets the frame number of a finished REQUEST to 0, which asks the node to send a RESPONSE only when it has results.
  */
 export function unnumberRequest(message: Uint8Array): void {
-  message.fill(0, FRAME_HEADROOM + 1, FRAME_HEADROOM + 5)
+  for (let at = 1; at <= 4; at++) message[FRAME_HEADROOM + at] = 0
 }
 
 export function writeFollows(w: ByteWriter, requestId: number, earlierId: number): void {

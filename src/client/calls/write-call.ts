@@ -4,7 +4,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { Opcode, ReadCode } from '../../wire/operations.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
@@ -159,9 +159,11 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   result(_slot: number, status: number, r: ByteReader): void {
     const outcome = this.#mutation.readResult(status, r, this.#services, this.#region, this.#key)
     this.#finishOperationId()
-    if (outcome instanceof KeyFetchNeeded) settleLater(outcome, this)
-    else if (outcome instanceof CacheError) this.reject(0, outcome)
-    else if (outcome === CURRENT_IS_LARGE && this.#returnsCurrent && !this.settled) this.#readCurrent()
+    // `instanceof` is slow for a CacheError, because it also accepts those of the other package.
+    if (outcome instanceof Error) {
+      if (outcome instanceof KeyFetchNeeded) settleLater(outcome, this)
+      else this.reject(0, outcome)
+    } else if (outcome === CURRENT_IS_LARGE && this.#returnsCurrent && !this.settled) this.#readCurrent()
     else this.resolve(outcome)
   }
 
