@@ -64,7 +64,7 @@ class Slab {
 
 /** A growable buffer. Growing replaces `bytes`, so do not keep a reference to it between writes. */
 export class ByteWriter {
-  bytes: Uint8Array
+  bytes: Uint8Array = NOTHING
   length = 0
   readonly #slab = new Slab()
   readonly #spares: SpareBuffers | undefined
@@ -113,17 +113,8 @@ export class ByteWriter {
 
   /** Writes an integer from 0 to 2^53 − 1 in 1 to 8 bytes. */
   varint(value: number): void {
-    this.reserve(8)
-    let rest = value
-    while (rest >= 0x8000_0000) {
-      this.bytes[this.length++] = (rest % 128) | 0x80
-      rest = Math.floor(rest / 128)
-    }
-    while (rest >= 0x80) {
-      this.bytes[this.length++] = (rest & 0x7f) | 0x80
-      rest >>>= 7
-    }
-    this.bytes[this.length++] = rest
+    if (value < 0x80) this.uint8(value)
+    else this.#longVarint(value)
   }
 
   raw(source: Uint8Array, start = 0, end: number = source.length): void {
@@ -198,6 +189,17 @@ export class ByteWriter {
     this.#own = undefined
   }
 
+  #longVarint(value: number): void {
+    this.reserve(8)
+    const { bytes } = this
+    let at = this.length
+    let rest = value
+    for (; rest >= 0x8000_0000; rest = Math.floor(rest / 128)) bytes[at++] = (rest % 128) | 0x80
+    for (; rest >= 0x80; rest >>>= 7) bytes[at++] = (rest & 0x7f) | 0x80
+    bytes[at] = rest
+    this.length = at + 1
+  }
+
   #grow(neededBytes: number): void {
     const capacityBytes = Math.max(neededBytes, this.bytes.length * 2)
     const spares = capacityBytes > OWN_BUFFER_BYTES_MAX ? this.#spares : undefined
@@ -232,9 +234,10 @@ export class ByteWriter {
 
 /** Reads from `bytes[at..end)`. Reusable through `reset`. */
 export class ByteReader {
-  bytes: Uint8Array
-  at: number
-  end: number
+  // With initial values, V8 knows the types of these fields and does not check them at each use.
+  bytes: Uint8Array = NOTHING
+  at = 0
+  end = 0
 
   constructor(bytes: Uint8Array, start = 0, end: number = bytes.length) {
     this.bytes = bytes

@@ -25,7 +25,26 @@ const SMALL_SHARED_BYTES = 16 * 1024
 const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
-const shared: [small?: ArrayBuffer | undefined, large?: ArrayBuffer | undefined] = []
+/** Requests for reads, results of writes and acknowledgements are at most this long, and have few different lengths. */
+const REUSED_VIEW_BYTES_MAX = 256
+
+class SharedBuffer {
+  readonly memory: ArrayBuffer
+  /** Short views by their length. Creating a view costs as much as filling it. */
+  readonly #views = new Array<Buffer | undefined>(REUSED_VIEW_BYTES_MAX + 1).fill(undefined)
+
+  constructor(bytes: number) {
+    this.memory = new ArrayBuffer(bytes)
+  }
+
+  viewOf(length: number): Buffer {
+    if (length > REUSED_VIEW_BYTES_MAX) return Buffer.from(this.memory, 0, length)
+    this.#views[length] ??= Buffer.from(this.memory, 0, length)
+    return this.#views[length]
+  }
+}
+
+const shared: [small?: SharedBuffer | undefined, large?: SharedBuffer | undefined] = []
 
 interface Piece {
   bytes: Uint8Array
@@ -155,13 +174,13 @@ export class Outflow {
 
   #sendShared(message: Uint8Array, length: number): void {
     const size = HEADER_BYTES + length <= SMALL_SHARED_BYTES ? 0 : 1
-    shared[size] ??= new ArrayBuffer(size === 0 ? SMALL_SHARED_BYTES : SHARED_BYTES)
-    const frame = Buffer.from(shared[size], 0, HEADER_BYTES + length)
+    shared[size] ??= new SharedBuffer(size === 0 ? SMALL_SHARED_BYTES : SHARED_BYTES)
+    const frame = shared[size].viewOf(HEADER_BYTES + length)
     writeHeader(frame, length, Type.data, 0, STREAM)
     writeMessage(frame, HEADER_BYTES, message, 0)
     this.#socket.write(frame)
     if (this.#socket.writableLength === 0) return
-    const kept = shared[size]
+    const kept = shared[size].memory
     shared[size] = undefined
     this.#keptBytes = kept.byteLength
     this.#socket.write(NOTHING, () => {
