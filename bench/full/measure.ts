@@ -33,7 +33,7 @@ const CALLS_MAX = 512
 
 /** Runs the benchmark and returns the exit code. */
 export async function measure({ limitsBytes, valueBytes, fills, firstPort }: FullOptions): Promise<number> {
-  const built = pathToFileURL(join(THIS_BUILD, 'dist', 'index.js')).href
+  const built = pathToFileURL(join(THIS_BUILD, 'dist', 'lib', 'index.js')).href
   const { connect } = (await import(built)) as typeof Ringcache
   await using nodes = await startNodes(firstPort, limitsBytes)
   const settings = { timeout: '20s', connectTimeout: '60s', compression: false } as const

@@ -88,7 +88,7 @@ export async function connectRingcache<V>(
   build: string = THIS_BUILD,
   options: RingcacheOptions = {},
 ): Promise<RingcacheClient<V>> {
-  const exports: unknown = await import(pathToFileURL(join(build, 'dist', 'index.js')).href)
+  const exports: unknown = await import(pathToFileURL(join(build, 'dist', 'lib', 'index.js')).href)
   // The cast is needed because dist does not exist when types are checked. `RingcacheLibrary` describes the members
   // that are used.
   return (exports as RingcacheLibrary).connect<V>({ nodes: addresses, timeout: '10s', ...options })
