@@ -10,7 +10,7 @@ import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
 /** These kinds run hundreds of functions that nothing else needs, and only a few of those are worth optimizing. */
-const RARE_WORK: readonly WorkKind[] = ['backup', 'snapshot']
+const RARE_WORK: readonly WorkKind[] = ['backup', 'snapshot', 'invalidation', 'clear']
 /** The delay of optimization lasts for a few seconds, and is renewed at this interval. */
 const RENEWAL_MS = 1000
 
