@@ -13,6 +13,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   engine: () => import('./engine.ts'),
   failover: () => import('./failover.ts'),
   full: () => import('./full.ts'),
+  'full-cache': () => import('./full-cache.ts'),
   'get-or-set': () => import('./get-or-set.ts'),
   'hit-ratio': () => import('./hit-ratio.ts'),
   idle: () => import('./idle.ts'),

@@ -28,7 +28,8 @@ export interface Methods {
   configure: { params: Settings; result: undefined }
   prepare: { params: Row; result: undefined }
   /** Runs the prepared workload for the given number of milliseconds, and returns the duration of each call. */
-  turn: { params: number; result: { times: number[]; elapsedMs: number; cpuUs: number } }
+  turn: { params: number; result: { times: number[]; elapsedMs: number; cpuUs: number; hitCount: number } }
+  entryCount: { params: undefined; result: number }
   /**
    * Returns the median round-trip time in milliseconds of a PING to the Redis server at the given port, over a plain
    * socket.
@@ -41,6 +42,7 @@ const PINGS = 51
 /** The connected clients. A client is connected when a workload first needs it. */
 const clients: Client[] = []
 let settings: Settings
+let workload: Workload | undefined
 let turn: (ms: number) => Promise<number[]>
 
 async function callersOf(row: Row): Promise<Caller[]> {
@@ -57,7 +59,8 @@ async function callersOf(row: Row): Promise<Caller[]> {
         )
   while (clients.length < count) clients.push(await open(false))
   const chosen = row.clients === 'pipelined' ? [await open(true)] : clients.slice(0, count)
-  return (await Workload.prepare(row, chosen)).callers
+  workload = await Workload.prepare(row, chosen)
+  return workload.callers
 }
 
 function emptyCaller(): Caller {
@@ -75,10 +78,13 @@ serveMethods<Methods>({
   },
   turn: async (ms) => {
     const [before, startMs] = [process.cpuUsage(), performance.now()]
+    const hitsBefore = workload?.mixed.hitCount ?? 0
     const times = await turn(ms)
+    const hitCount = (workload?.mixed.hitCount ?? 0) - hitsBefore
     const { user, system } = process.cpuUsage(before)
-    return { times, elapsedMs: performance.now() - startMs, cpuUs: user + system }
+    return { times, elapsedMs: performance.now() - startMs, cpuUs: user + system, hitCount }
   },
+  entryCount: async () => (await clients[0]?.entryCount()) ?? 0,
   ping: async (port) => {
     const socket = connect({ host: '127.0.0.1', port, noDelay: true })
     const times: number[] = []

@@ -21,6 +21,7 @@ export interface Client {
    */
   setTagged?(key: string, tag: string): Promise<unknown>
   invalidateTag(tag: string): Promise<unknown>
+  entryCount(): Promise<number>
 }
 
 /** The time to live of values stored by `getOrSet`, which keeps a long run from filling the memory. */
@@ -51,6 +52,7 @@ export async function ringcacheClient(
     getOrSet: (key, value, tags) => cache.getOrSet(key, () => value, { ttl: LIFETIME_MS, tags }),
     setTagged: (key, tag) => cache.set(key, Buffer.from(key), { tags: [tag] }),
     invalidateTag: (tag) => cache.invalidateTags(tag),
+    entryCount: async () => (await cache.stats()).entries,
   }
 }
 
@@ -81,6 +83,7 @@ export function redisClient(address: string, { ca, hasReplicas, isPipelined }: R
     getOrSet: async (key, value) =>
       (await reads.getBuffer(key)) ?? writes.write(['set', key, value, 'px', LIFETIME_MS]),
     invalidateTag: (tag) => writes.write(['set', tag, Date.now()]),
+    entryCount: () => reads.dbsize(),
   }
 }
 
@@ -98,6 +101,8 @@ export function shardedClient(shards: readonly Client[]): Client {
       Promise.all(shards.map((shard) => shard.mset(entries.filter(([key]) => of(key) === shard)))),
     getOrSet: (key, value, tags) => of(key).getOrSet(key, value, tags),
     invalidateTag: (tag) => of(tag).invalidateTag(tag),
+    entryCount: async () =>
+      (await Promise.all(shards.map((shard) => shard.entryCount()))).reduce((a, b) => a + b),
   }
 }
 

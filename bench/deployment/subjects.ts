@@ -1,5 +1,5 @@
 /**
- * Runs the subjects, which are the systems that `bench network` and `bench like-for-like` compare: this build,
+ * Runs the subjects, which are the systems that `bench network`, `like-for-like` and `full-cache` compare: this build,
  * optionally another build, and reference systems such as Redis. Each subject has its own servers and application
  * process. The subjects run in alternating short time slices, because the speed of a shared machine changes from second
  * to second.
@@ -12,7 +12,7 @@ import type { ProxyNetwork } from '../../test/harness/network/proxy-network.ts'
 import { RemoteProcess } from '../../test/harness/remote-process.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import type { Servers } from '../peers/peer.ts'
-import { cpuUsOf, writesOf } from '../peers/process-usage.ts'
+import { anonymousBytesOf, cpuUsOf, writesOf } from '../peers/process-usage.ts'
 import { requireFreePorts } from '../peers/servers/process.ts'
 import { startReplicatedRedis } from '../peers/servers/replicated-redis.ts'
 import { missingRingcache, startRingcache } from '../peers/servers/ringcache.ts'
@@ -39,6 +39,9 @@ export interface Tally {
   clientsCpuUs: number
   serversCpuUs: number
   serversWrites: number
+  /** The highest anonymous memory of all servers together at the end of a time slice. */
+  serversBytesMax: number
+  hitCount: number
 }
 
 const TURN_MS = 250
@@ -68,7 +71,13 @@ export class Subjects implements AsyncDisposable {
    * @param networkAt creates the proxy network for one system. If omitted, the processes connect directly.
    */
   async start(
-    { build: otherBuild, partitions, portBase, isTls }: SharedOptions & { readonly isTls?: boolean },
+    {
+      build: otherBuild,
+      partitions,
+      portBase,
+      isTls,
+      memoryMb,
+    }: SharedOptions & { readonly isTls?: boolean; readonly memoryMb?: number },
     peers: Readonly<Record<string, Layout>>,
     clients: number,
     networkAt?: (firstPort: number) => ProxyNetwork,
@@ -94,7 +103,7 @@ export class Subjects implements AsyncDisposable {
       if (network !== undefined) this.#stops.push(() => network[Symbol.asyncDispose]())
       const addresses: string[] = []
       const pids: number[] = []
-      for await (const servers of startServers(layout, firstPort, network, folder?.path)) {
+      for await (const servers of startServers(layout, firstPort, network, folder?.path, memoryMb)) {
         this.#stops.push(servers.stop)
         addresses.push(...servers.addresses)
         pids.push(...servers.pids)
@@ -143,6 +152,11 @@ export class Subjects implements AsyncDisposable {
     return application.call('ping', firstPort)
   }
 
+  /** Returns the number of entries of each system under test, in the order of `measure`. */
+  entryCounts(): Promise<number[]> {
+    return Promise.all(this.#active.map(({ application }) => application.call('entryCount', undefined)))
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     for (const stop of this.#stops.toReversed()) await stop()
   }
@@ -151,7 +165,16 @@ export class Subjects implements AsyncDisposable {
   async measure(seconds: number): Promise<Tally[]> {
     const turns = this.#active.map((subject): [Subject, Tally] => [
       subject,
-      { subject: subject.name, times: [], elapsedMs: 0, clientsCpuUs: 0, serversCpuUs: 0, serversWrites: 0 },
+      {
+        subject: subject.name,
+        times: [],
+        elapsedMs: 0,
+        clientsCpuUs: 0,
+        serversCpuUs: 0,
+        serversWrites: 0,
+        serversBytesMax: 0,
+        hitCount: 0,
+      },
     ])
     const rounds = Math.ceil((1000 * seconds) / TURN_MS)
     for (let round = 0; round < rounds; round++) {
@@ -164,6 +187,8 @@ export class Subjects implements AsyncDisposable {
         tally.clientsCpuUs += turn.cpuUs
         tally.serversCpuUs += cpuUsOf(pids) - cpuUs
         tally.serversWrites += writesOf(pids) - writes
+        tally.serversBytesMax = Math.max(tally.serversBytesMax, anonymousBytesOf(pids))
+        tally.hitCount += turn.hitCount
         tally.times = tally.times.concat(turn.times)
       }
     }
@@ -176,14 +201,20 @@ async function* startServers(
   firstPort: number,
   network: ProxyNetwork | undefined,
   certificates: string | undefined,
+  memoryMb: number | undefined,
 ): AsyncGenerator<Pick<Servers, 'addresses' | 'pids' | 'stop'>> {
   if (layout.kind === 'ringcache') {
     const sections = certificates === undefined ? [] : [`tls: { folder: '${certificates}' }`]
+    if (memoryMb !== undefined) sections.push(`memory: { limit: ${memoryMb}mb }`)
     yield startRingcache(firstPort, { network, sections, partitions: layout.partitions }, layout.build)
   } else if (layout.kind === 'redis') {
     const { primaries, copies } = layout
+    const args =
+      memoryMb === undefined
+        ? []
+        : ['--maxmemory', `${Math.floor(memoryMb / 4)}mb`, '--maxmemory-policy', 'allkeys-lru']
     // With TLS, each server has two ports.
     for (let i = 0; i < primaries; i++)
-      yield startReplicatedRedis(firstPort + 2 * copies * i, { copies, network, certificates })
+      yield startReplicatedRedis(firstPort + 2 * copies * i, { copies, network, certificates, args })
   } else for (let i = 0; i < 3; i++) yield startEmptyServer(firstPort + i)
 }

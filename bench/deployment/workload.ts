@@ -6,6 +6,7 @@
 import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import type { Client } from './clients.ts'
+import { MixedTraffic } from './mixed-traffic.ts'
 
 export type Pace =
   /** Each client keeps `calls` calls in flight, and starts a new call whenever a call returns. */
@@ -21,7 +22,16 @@ const MSET_KEYS_MAX = 100
 
 export interface Row {
   readonly title: string
-  readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
+  readonly call:
+    | 'get'
+    | 'mget'
+    | 'set'
+    | 'mset'
+    | 'miss'
+    | 'taggedMiss'
+    | 'invalidateTag'
+    | 'readAside'
+    | 'overwrite'
   readonly valueBytes: number
   /**
    * The number of keys. Single-key calls and `mset` cycle through the keys, and `mget` uses all keys. Workloads that measure
@@ -29,6 +39,8 @@ export interface Row {
    * tagged with its own key.
    */
   readonly keys: number
+  /** How many keys are stored before a workload of mixed sizes, for which `valueBytes` is the median. */
+  readonly storedKeys?: number
   readonly pace: Pace
   /**
    * Selects a single client to make the calls, instead of all clients of the application. `pipelined` selects a single
@@ -44,6 +56,7 @@ const STORES_AT_ONCE = 10
 const TAGGED_AT_ONCE = 1000
 
 export class Workload {
+  readonly mixed: MixedTraffic
   readonly #row: Row
   readonly #clients: readonly Client[]
   readonly #value: Buffer
@@ -54,7 +67,11 @@ export class Workload {
     this.#row = row
     this.#clients = clients
     this.#value = randomBytes(row.valueBytes)
-    this.#keys = Array.from({ length: row.keys }, (_, at) => `${row.call}:${row.valueBytes}:${at}`)
+    this.mixed = new MixedTraffic(row.keys, row.valueBytes)
+    this.#keys = Array.from(
+      { length: row.storedKeys === undefined ? row.keys : 1 },
+      (_, at) => `${row.call}:${row.valueBytes}:${at}`,
+    )
   }
 
   /** Creates the workload, and stores the entries that it will read or invalidate. */
@@ -66,6 +83,7 @@ export class Workload {
     const tagged = row.call === 'invalidateTag' ? [...workload.#keys] : []
     while (tagged.length > 0)
       await Promise.all(tagged.splice(-TAGGED_AT_ONCE).map((key) => clients[0]?.setTagged?.(key, key)))
+    await workload.mixed.fill(clients[0] as Client, row.storedKeys ?? 0)
     return workload
   }
 
@@ -92,6 +110,10 @@ export class Workload {
         return client.getOrSet(`tagged:${index}`, this.#value, [`tag:${index}`])
       case 'invalidateTag':
         return client.invalidateTag(key)
+      case 'readAside':
+        return this.mixed.readAside(client)
+      case 'overwrite':
+        return this.mixed.overwrite(client)
     }
   }
 

@@ -37,6 +37,14 @@ export function rssBytesOf(pid: number): number {
   return Number(/^VmRSS:\s+(\d+) kB/m.exec(read(`/proc/${pid}/status`))?.[1] ?? 0) * 1024
 }
 
+/** Returns the anonymous memory of the processes, which leaves out the code that they share. */
+export function anonymousBytesOf(pids: readonly number[]): number {
+  let kilobytes = 0
+  for (const pid of pids)
+    kilobytes += Number(/^RssAnon:\s+(\d+) kB/m.exec(read(`/proc/${pid}/status`))?.[1] ?? 0)
+  return kilobytes * 1024
+}
+
 /** The number of busy cores on this machine, measured for `ms`. */
 export async function busyCores(ms: number): Promise<number> {
   const before = cpuMs()

@@ -8,6 +8,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, it, vi } from 'vitest'
+import { type Cell as FullCell, run as runFullCache } from '../../full-cache.ts'
 import { type Cell, run as runLikeForLike } from '../../like-for-like.ts'
 import { type NetworkReport, run as runNetwork } from '../../network.ts'
 
@@ -56,6 +57,22 @@ it.skipIf(!hasRedis).for([[], ['--tls']])(
         ]),
     )
     for (const { callsPerSecond } of cells) expect(callsPerSecond).toBeGreaterThan(0)
+  },
+)
+
+it.skipIf(!hasRedis)(
+  'bench full-cache reports the hit ratio and the entries of caches that evict',
+  async () => {
+    expect(await runFullCache([...short, '--memory', '192', '--row', 'aside'])).toBe(0)
+    const cells = JSON.parse(readFileSync(file, 'utf8')) as FullCell[]
+    expect(cells.map(({ subject }) => subject)).toEqual(['ringcache', 'three Redis'])
+    for (const { hitRatio, entriesPerMb } of cells) {
+      expect(hitRatio).toBeGreaterThan(0)
+      expect(hitRatio).toBeLessThan(1)
+      // A megabyte cannot hold three copies of more values than this, whose mean size is above 3 kB.
+      expect(entriesPerMb).toBeLessThan(117)
+      expect(entriesPerMb).toBeGreaterThan(0)
+    }
   },
 )
 
