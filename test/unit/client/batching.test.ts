@@ -28,19 +28,22 @@ describe('batching', () => {
     expect(node.frames).toEqual([1, 6])
   })
 
-  it('the client sends a read without waiting for a batch only after many sequential calls', async () => {
-    const { cache, run, cluster } = await openBench({}, { nodes: 1 })
-    const { frames } = cluster.node(0)
-    const framesOfBurstAfter = async (singleCalls: number) => {
-      for (let i = 0; i < singleCalls; i++) await run(cache.get('single'))
-      const before = frames.length
-      await run(Promise.all(['a', 'b', 'c'].map((key) => cache.get(key))))
-      return frames.slice(before)
-    }
-    expect(await framesOfBurstAfter(20)).toEqual([1, 2])
-    expect(await framesOfBurstAfter(0)).toEqual([3])
-    expect(await framesOfBurstAfter(10)).toEqual([3])
-  })
+  it.each(['get', 'delete'] as const)(
+    'the client sends a %s without waiting for a batch only after many sequential calls',
+    async (method) => {
+      const { cache, run, cluster } = await openBench({}, { nodes: 1 })
+      const { frames } = cluster.node(0)
+      const framesOfBurstAfter = async (singleCalls: number) => {
+        for (let i = 0; i < singleCalls; i++) await run<unknown>(cache[method]('single'))
+        const before = frames.length
+        await run(Promise.all(['a', 'b', 'c'].map((key) => cache[method](key))))
+        return frames.slice(before)
+      }
+      expect(await framesOfBurstAfter(20)).toEqual([1, 2])
+      expect(await framesOfBurstAfter(0)).toEqual([3])
+      expect(await framesOfBurstAfter(10)).toEqual([3])
+    },
+  )
 
   it('the client never sends a write that is made and aborted in the same event-loop turn', async () => {
     const { cache, run, failure } = await openBench({}, { nodes: 1 })
