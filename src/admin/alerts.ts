@@ -30,7 +30,8 @@ export interface AlertChanges {
    */
   readonly for?: Duration | undefined
   /**
-   * The region to watch, for the metrics `evictionRate` and `hitRatio`. By default, all regions are counted together.
+   * The region to watch, for `evictionRate`, `hitRatio` and the metrics of sites. By default, all regions are counted
+   * together.
    */
   readonly region?: string | undefined
 }

@@ -23,9 +23,9 @@ export type { NextCacheHandler }
  * Creates the cache handler for Next.js. Export the result as the default export of a file, and set the Next.js options
  * `cacheHandler` and `cacheHandlers` to that file.
  *
- * A cluster failure never fails a request. The failure is reported as a process warning, and a failed invalidation is
- * retried until it succeeds. The handler connects immediately, except during `next build`, which does not use the
- * cluster.
+ * A cluster failure fails no request, except a server action on a page that is not cached. The failure is reported as a
+ * process warning, and a failed invalidation is retried until it succeeds. The handler connects immediately, except
+ * during `next build`, which does not use the cluster.
  * @param cache an open cache, or the options of `connect`, in which `timeout` defaults to 1 s
  * @throws CacheError INVALID_ARGUMENT if `cache` is neither a cache nor an options object
  */

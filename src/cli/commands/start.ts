@@ -11,7 +11,7 @@ import { report } from '../terminal/output.ts'
 export function startCommand(): Command {
   return new Command('start')
     .description(
-      'Run one node of a cluster in the foreground. SIGTERM, SIGINT, SIGHUP or SIGQUIT stops the node gracefully.',
+      'Run one node of a cluster in the foreground. SIGTERM, SIGINT, SIGHUP, SIGQUIT or SIGUSR2 stops the node gracefully.',
     )
     .example('--config cluster.yaml --node node1')
     .requiredOption('-n, --node <id>', 'id of this node in the configuration')

@@ -24,7 +24,7 @@ export type MessageHandler<T = unknown> = (message: T, channel: string) => unkno
 export interface Subscription<T = unknown> extends AsyncIterable<Message<T>>, AsyncDisposable {
   /** How many messages were dropped because this process, or its connection, was too slow. */
   readonly dropped: number
-  /** How often messages may have been lost because a connection broke or the channel moved to another node. */
+  /** How often messages may have been lost because a connection broke or the channel's node failed. */
   readonly gaps: number
   /** Whether the subscription was ended by `close`, by its signal, or by closing the client. */
   readonly closed: boolean

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { withConstants } from '../../../scripts/build-constants.mjs'
+
+const { withConstants } = await import(new URL('../../../scripts/build-constants.mjs', import.meta.url).href)
 
 const FILES = new Map([
   [
