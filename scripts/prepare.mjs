@@ -69,7 +69,10 @@ function preparePackage() {
   )
 }
 
-/** Returns whether a package that this machine needs is missing from node_modules or differs from package-lock.json. */
+/**
+ * Returns whether a package that this machine needs is missing from node_modules or differs from package-lock.json.
+ * A comparison of dates would install again after each `git checkout`, and would miss a copied folder.
+ */
 export function installNeeded() {
   const wanted = readJson(path.join(root, 'package-lock.json'))?.packages
   const installed = readJson(path.join(root, 'node_modules', '.package-lock.json'))?.packages

@@ -2,6 +2,9 @@
  * Checks the import rules of .dependency-cruiser.cjs by running dependency-cruiser. The check also fails if the tool
  * saw fewer modules than src has files. That happens when the tool cannot load the installed TypeScript version, and
  * would otherwise look like a success.
+ *
+ * The rules refuse every import that they do not list, including npm packages and the modules of Node.js that reach
+ * outside the process. A test puts wrong imports into a copy of the tree, and expects this check to find each of them.
  */
 
 import { execFileSync } from 'node:child_process'

@@ -1,6 +1,12 @@
 /**
  * Loads the configuration of a cluster. All validation errors are reported at once, one per line, with file, line and
  * column.
+ *
+ * This module reads a file without a port. It reads one file before anything else exists, and a port would have only
+ * one implementation.
+ *
+ * A `replication.factor` above the number of nodes is an error and not a warning, because the cluster could not provide
+ * the requested durability.
  */
 
 import { createReadStream, readFileSync } from 'node:fs'

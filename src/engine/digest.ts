@@ -5,6 +5,10 @@
  * A digest has 64 buckets of 64 bits. The top six bits of an entry's key hash select a bucket, and a hash of (key hash,
  * version) is XORed into that bucket. If two digests differ, only the entries of the differing buckets need to be
  * compared.
+ *
+ * A digest cannot detect a change that keeps the version. So every change gives an entry a new version, even `expire`
+ * and `touch`, and no read does. The condition `when: { version }` therefore means that nothing has happened to the
+ * entry, and fails after another client's `touch`.
  */
 
 import { mix32 } from '../kernel/hash.ts'

@@ -1,8 +1,15 @@
 /**
- * Decides whether this node may assume the watermark of a session that the nodes have forgotten (decision 0008).
+ * Decides whether this node may assume the watermark of a session that the nodes have forgotten.
+ *
+ * Nodes drop an idle session, and a retry at another node carries no watermark. If the retry's counter lies beyond the
+ * window of 131,072 counters, the node assumes a watermark 65,536 below that counter, which is also the default of
+ * `maxPending` (`watermarkAround` in operation-table.ts). The node sends that watermark to its followers as usual.
  *
  * A follower of a release before 1.2.0 would allocate 5 MiB for each such session. Those releases do not know the call
  * below, so their refusal identifies them. The other nodes are asked only when a watermark is needed.
+ *
+ * A node that does not answer in time is ignored. So an older node that is stalled, or that returns before the session
+ * expires, can still allocate that memory.
  */
 
 import type { NodeCalls } from '../control/node-calls.ts'

@@ -3,8 +3,13 @@
  * over an HTTP/2 transport (carrier.ts).
  *
  * On the wire this is gRPC, so any gRPC implementation can be the peer. These streams bypass grpc-js, because its
- * layers add CPU time to each message, and message handling is the main cost of reads and writes
- * (docs/internals/decisions/0009-exchange-on-http2.md).
+ * layers add CPU time to each message, and message handling is the main cost of reads and writes. The round trip of a
+ * small message costs a client about 1.5 times as much CPU time with grpc-js as with node:http2.
+ *
+ * gRPC's framing has only five bytes. The other features of grpc-js, such as interceptors, deadlines, retries and load
+ * balancing, are of no use to one long-lived stream. grpc-js serves unary calls, health checks and reflection on the
+ * same port. Sharing the port needs one private member of grpc-js (server/http2-server.ts), so its version is pinned.
+ * The contract tests also use Exchange through a grpc-js stub.
  *
  * Subclasses define how each end begins and ends a stream.
  */

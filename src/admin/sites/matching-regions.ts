@@ -2,6 +2,9 @@
  * Makes a region compatible across several sites. A key's partition depends on the key, the region's id and the number
  * of partitions, so the id and the number of partitions must match in all sites. The clusters may differ in their
  * nodes, their number of copies and their secret hash key.
+ *
+ * A region gets another id by being replaced with an empty region. Translating ids on the link would keep more entries,
+ * but the id determines the partition of a key, and sites exchange the logs of whole partitions.
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'

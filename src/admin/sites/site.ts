@@ -3,6 +3,14 @@
  * sites, makes a plan, asks for confirmation, and then changes one site after the other. The step that marks the work
  * as finished comes last, so an interrupted procedure can be run again. A site refuses a change if its list of sites
  * has been modified since it was read.
+ *
+ * Each site keeps its own list of sites. With one shared list, or agreement across sites, the removal of a lost site
+ * would depend on that site or on a third one. The lists can therefore differ. A site takes changes only from the
+ * members that it lists, by cluster id and member id, so a difference stops a link and shows as lag, but cannot mix
+ * data.
+ *
+ * The list has addresses, so that commands and synchronizers need no second list. It has no credentials, because every
+ * client receives it with the topology.
  */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'

@@ -4,6 +4,9 @@
  *
  * `OperationIds` allocates the counters of one session, and tracks the watermark below which every write has finished.
  * Nodes discard the outcomes below the watermark. The bookkeeping takes constant time per write.
+ *
+ * A client has one session for each node. With one session for all nodes, a slow write to one node would hold back the
+ * watermark for all others. Each node would also see counters with gaps, and could not keep the outcomes in a ring.
  */
 
 import { CacheError } from '../../kernel/errors.ts'

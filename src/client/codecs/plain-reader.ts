@@ -6,6 +6,9 @@
  * - The reader remembers each sequence of property names as a shape (shapes.ts). Shapes predict the next name, and
  *   build objects quickly.
  * - The input is converted to Latin-1 strings in windows of up to 64 KiB, and ASCII strings are cheap slices of those.
+ *
+ * msgpackr's decoder would take much of the client's time for a `get`. A general library cannot assume that values have
+ * few shapes, but the client of a cache can. A property test compares the two readers.
  */
 
 import { type Members, NAMES_MAX, type Shape, Shapes, wordAt } from './shapes.ts'

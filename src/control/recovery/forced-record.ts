@@ -6,6 +6,8 @@
  * The lost nodes may still run elsewhere, and may have changed the topology. The old record therefore cannot be trusted
  * to be current. Every partition starts over from one survivor's copy, and all epochs jump beyond any value that the
  * lost nodes can have reached.
+ *
+ * Even a partition whose primary has survived starts over, because the other nodes may have replaced that primary.
  */
 
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'

@@ -8,6 +8,13 @@
  * topology record in advance, and now adopts it.
  *
  * So a recovery has one commit point: the write of the record to the disk of the node that began it.
+ *
+ * A new cluster id would shut out former members without further code. But clients would take it for another cluster,
+ * and snapshots, cursors of watches and the generations of stores belong to the old id. A list of the lost disks would
+ * miss nodes that joined while the survivors were cut off.
+ *
+ * A former member stops on the word of one admitted node, because a majority may consist of former members. The stop is
+ * not stored, so a false claim costs a restart, but not the data directory.
  */
 
 import type { Clock } from '../../kernel/clock.ts'

@@ -4,7 +4,16 @@
  * - A span contains the key only with `recordKeys`, and never contains a value. Error messages may quote both, so a
  *   failed span records only the code or class of its error.
  * - The span for a node's work has the duration that the node measured, and ends when the node's response arrived.
- *   Client and node therefore need no common clock (docs/internals/decisions).
+ *   Client and node therefore need no common clock.
+ *
+ * Nodes export no spans themselves. Each node would need the SDK, and the address and credentials of every
+ * application's collector, and any client could make it export without limit. `traceparent` cannot travel in gRPC
+ * metadata either, because one stream carries all calls of a client. The client's span alone would not show whether the
+ * network, the node or the client's event loop was slow.
+ *
+ * So the node only reports how long an operation waited and ran. The price is that the node's span belongs to the
+ * application's service, and that its position within the call is approximate. A node that never answers leaves no
+ * span, and the logs of nodes cannot name a trace.
  */
 
 import type * as Otel from '@opentelemetry/api'

@@ -4,6 +4,12 @@
  * without a socket.
  *
  * Calls made in the same turn of the event loop are batched, as in any client. Values pass through as they are stored.
+ *
+ * A direct path to the node's handlers would have to repeat routing, retries, deadlines, operation ids, large values
+ * and limits. With a client, even a node without a role serves unary calls.
+ *
+ * A conditional delete is a call of its own. As a field of `Delete`, the condition would be ignored by a node that does
+ * not know that field.
  */
 
 import { RegionCalls } from '../../client/calls/region-calls.ts'

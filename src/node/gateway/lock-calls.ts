@@ -5,6 +5,9 @@
  *
  * A handle need not be secret or signed. Each call requires the permission to write the key, and a caller with that
  * permission can break the lock anyway.
+ *
+ * A table of held locks in the gateway would tie each caller to one node. A lock that lasts as long as a stream would
+ * outlive a caller that hangs.
  */
 
 import { type DetachedLock, DetachedLocks } from '../../client/locks/detached-locks.ts'

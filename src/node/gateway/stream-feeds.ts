@@ -4,6 +4,8 @@
  *
  * Invariant: the gRPC caller gets every message or change, or a `gap` reply that reports the loss. Events are taken
  * from the cache client at once, because its buffers are too large to let each of many streams fill one.
+ *
+ * When the outbox is full, messages are dropped, and a watch is closed and later opened again at its cursor.
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'

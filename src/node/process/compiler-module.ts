@@ -1,6 +1,9 @@
 /**
  * Keeps V8's compiler from slowing the calls down while the cluster changes, rare work runs or a node stops.
  * A joining node keeps optimizing early, because V8 would otherwise delay the code of its first calls long after the join.
+ *
+ * When a node stops gracefully, the primaries of its partitions with three or more replicas pause optimization, because
+ * compiling would take up to half of the CPU time of the takeover.
  */
 
 import { delayOptimization, pauseOptimization } from '../../adapters/process/v8-tuning.ts'

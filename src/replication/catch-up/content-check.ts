@@ -3,6 +3,8 @@
  * covers only keys and versions, whereas this check includes the values. It reports differences and changes nothing.
  * The primary computes the checksum of a slice of entries, and asks each follower for its checksum of that slice. The
  * request travels in order with the log, so all replicas answer at the same log position without pausing writes.
+ *
+ * The check repairs nothing, because a wrong value under a correct version may have been copied to most replicas.
  */
 
 import { crc32 } from 'node:zlib'

@@ -15,6 +15,10 @@
  * Large values are staged: they are sent first, on the bulk stream, and their range follows once the learner holds
  * them. A large value that was stored in between reaches the learner with the log, so the range only tells the learner
  * to keep that entry.
+ *
+ * Resuming an attempt would have to rewind the ranges, the staged values and the operation ids together, on both nodes.
+ * A new attempt costs only one round trip, because finished buckets have equal digests and the learner lists the
+ * entries of the other buckets.
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'

@@ -8,6 +8,14 @@
  *
  * A peer is one process. If another process takes over its node index in the topology, that process gets a new log
  * sender.
+ *
+ * Each message costs both nodes about as much as five small operations. With three copies and few writes among many
+ * reads, sending every record to all followers at once would be most of a node's work. The price of the delay is that a
+ * read from a follower may be LAZY_MS older under load.
+ *
+ * A write with the durability `all` is sent early to all followers, and a write with `one` to none. LAZY_MS counts for
+ * each follower from its oldest unsent record, so the timer sends nothing while writes reach the followers in turn. If
+ * a chosen follower hangs, another one completes the quorum LAZY_MS later, without a timeout.
  */
 
 import { afterInput, type Timer } from '../../kernel/scheduler.ts'

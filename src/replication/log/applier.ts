@@ -4,6 +4,11 @@
  *
  * A batch is applied completely or not at all (R151), so only its first effect can be refused. The later effects may
  * exceed the memory limit. Further batches that need memory are then refused until the node is within its limit again.
+ *
+ * A primary applies the very bytes that it logs, instead of changing its memory directly. So replicas cannot differ in
+ * the effect of an operation, or in the outcome that they record for its id. If applying throws because memory is full,
+ * nothing was changed or logged, and the write can be refused. Reading the bytes again is cheap, because they are in
+ * the processor's cache.
  */
 
 import {

@@ -3,7 +3,9 @@
  * topology record next to the previous placement. As a result, all nodes use the same placement, a change of the ring
  * moves no more data than necessary, and a cancelled change restores the exact earlier placement.
  *
- * A cluster's initial partition table matches its ring, so that a new cluster has nothing to move.
+ * A cluster's initial partition table matches its ring, so that a new cluster has nothing to move. Dealing the
+ * partitions out round-robin would be exactly even, but the ring's bounded loads come within 5 % of that. Round-robin
+ * would also put the copies of a node's partitions on its next neighbours, instead of spreading them over all nodes.
  */
 
 import type { PartitionEpoch } from '../../kernel/ids.ts'

@@ -5,6 +5,9 @@
  * Every value that the application reads must be at least as new as the last change that was acknowledged before the
  * read. This also applies if a load caches nothing, which happens when the loader finds no row, skips the cache,
  * throws, or returns a value that cannot be stored.
+ *
+ * When the cluster has recovered, all these applications ask for one missing entry at the same time, which must be
+ * loaded once.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'

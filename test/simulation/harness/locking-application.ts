@@ -2,6 +2,9 @@
  * Simulates an application that uses locks. `LockWitness` tracks the holders across all applications and checks two
  * invariants. First, no two clients may believe at the same time that they hold the same lock. Second, each holder must
  * get a higher fencing token than the previous holder.
+ *
+ * Once everything works again, waiting clients must get a lock in the order in which their requests reached its
+ * primary, unless that primary changes meanwhile.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'

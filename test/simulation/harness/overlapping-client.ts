@@ -1,6 +1,9 @@
 /**
  * Creates a simulation client that makes concurrent calls on the same key (see
  * test/support/workloads/overlapping-calls.ts).
+ *
+ * The values have 8 bytes to 1.1 MB, and some calls time out or are aborted. The results must fit the order of the
+ * calls.
  */
 
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'

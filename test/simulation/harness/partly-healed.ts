@@ -6,6 +6,9 @@
  *
  * - A majority of the voters are available and still have their disks.
  * - The partition has as many in-sync replicas as its region requires.
+ *
+ * No voter may lose its vote if fewer than three voters would be left. In runs with sites, the synchronizers keep
+ * running.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'

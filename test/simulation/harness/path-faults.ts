@@ -2,6 +2,9 @@
  * Injects the faults in which a healthy node cannot be reached by some hosts: stale DNS caches, long cuts between
  * single clients and nodes, slow look-ups, distant clients, clients that know only one address, and frames that arrive
  * after their connection has broken. They run beside the faults of faults.ts.
+ *
+ * The old address of a node that has moved stays silent, refuses connections, or leads to another node. It may also
+ * lead to another cluster, which may have the same name and node ids.
  */
 
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'

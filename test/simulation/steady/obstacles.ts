@@ -5,6 +5,10 @@
  *
  * Each client can reach a serving node at all times, so no call may fail. A cut therefore spares one such node, and the
  * operator stops a node only once every client can reach another.
+ *
+ * Proxies always know all nodes. After a start, the operator waits until the nodes resolve each other. A load balancer
+ * that chooses by source passes refused connections on. Some seeds have pings of up to 160 ms, and a timeout that is 30
+ * pings longer.
  */
 
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'

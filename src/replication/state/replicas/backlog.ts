@@ -12,6 +12,17 @@
  *
  * The backlog is limited by bytes and by records. Each record is reported before it is overwritten, so that a replica
  * that still lacks it can be marked as lagging.
+ *
+ * Effects are copied into the ring, instead of pinning the engine's segments that hold the same values:
+ * - A pinned segment cannot be compacted or freed, and also holds live entries. The backlog could pin several times its
+ *   own size, and a node that runs out of memory could not free that.
+ * - An effect also has an operation id, an outcome and an absolute expiry. Deletes and clears have no record in a
+ *   segment.
+ * - The bytes were just written, so they are in the processor's cache. Frames for peers are copied from the ring, so
+ *   the engine can move entries freely.
+ *
+ * Large values are pinned, because their blocks are immutable and have reference counts. The memory account includes
+ * the backlog exactly.
  */
 
 import { copyBytes } from '../../../engine/record.ts'
