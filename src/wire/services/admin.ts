@@ -932,7 +932,7 @@ export interface AlertRuleMessage {
    * back to normal for the same time.
    */
   readonly forMs: number
-  /** The region to watch, for the metrics `evictionRate` and `hitRatio`. An empty string means all regions together. */
+  /** The region to watch, for `evictionRate`, `hitRatio` and the metrics of sites. An empty string means all regions. */
   readonly region: string
 }
 
@@ -950,7 +950,7 @@ export interface AlertMessage {
    * back to normal for the same time.
    */
   readonly forMs: number
-  /** The watched region, for the metrics `evictionRate` and `hitRatio`. An empty string means all regions together. */
+  /** The watched region, for `evictionRate`, `hitRatio` and the metrics of sites. An empty string means all regions. */
   readonly region: string
   /** Whether the alert was set at run time. Otherwise the alert comes from cluster.yaml, or is a default alert. */
   readonly changed: boolean
