@@ -12,16 +12,27 @@ import type { WorkKind } from '../../kernel/timing/work-times.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
-/** These kinds run hundreds of functions that nothing else needs, and only a few of those are worth optimizing. */
-const RARE_WORK: readonly WorkKind[] = ['backup', 'snapshot', 'invalidation', 'clear']
+/**
+ * These kinds run hundreds of functions that nothing else needs, and only a few of those are worth optimizing. The
+ * numbers say how often each may renew the delay, because an application may invalidate or clear all the time.
+ */
+const RENEWALS_MAX: Partial<Record<WorkKind, number>> = {
+  backup: Infinity,
+  snapshot: Infinity,
+  invalidation: 30,
+  clear: 30,
+}
 /** The delay of optimization lasts for a few seconds, and is renewed at this interval. */
 const RENEWAL_MS = 1000
 
 export function compilerModule({ ports: { work } }: NodeContext): NodeModule {
   let hasJoined = false
   let delayedMs = Number.NEGATIVE_INFINITY
+  const renewalsLeft = { ...RENEWALS_MAX }
   work.onSlice = (kind, nowMs) => {
-    if (!RARE_WORK.includes(kind) || nowMs - delayedMs < RENEWAL_MS || !hasJoined || !work.isShared) return
+    const left = renewalsLeft[kind] ?? 0
+    if (left === 0 || nowMs - delayedMs < RENEWAL_MS || !hasJoined || !work.isShared) return
+    renewalsLeft[kind] = left - 1
     delayedMs = nowMs
     delayOptimization('standard')
   }

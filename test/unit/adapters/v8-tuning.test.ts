@@ -16,7 +16,7 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[0246]\./.test(process.version)), ''])
 })
 
-it("a topology change, or a backup beside calls, makes a node temporarily restore V8's default optimization thresholds", () => {
+it("a topology change, a backup, or an occasional large invalidation beside calls, makes a node temporarily restore V8's default optimization thresholds", () => {
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'
@@ -25,7 +25,8 @@ it("a topology change, or a backup beside calls, makes a node temporarily restor
     import { makeTopology, withPartition } from '${new URL('../../support/clusters/topologies.ts', import.meta.url)}'
     const work = { isShared: false }
     const { onTopology, drain } = compilerModule({ ports: { work } })
-    const slice = (kind, isShared) => () => Object.assign(work, { isShared }).onSlice(kind, 0)
+    let nowMs = 0
+    const slice = (kind, isShared) => () => Object.assign(work, { isShared }).onSlice(kind, (nowMs += 1000))
     const topology = makeTopology({ nodes: 3 })
     const unlisted = () => onTopology(topology, -1)
     const moving = () => onTopology(withPartition(topology, 0, { inSync: [0, 1] }), 2)
@@ -45,12 +46,14 @@ it("a topology change, or a backup beside calls, makes a node temporarily restor
       isLoweredAfter(slice('expiry', true), slice('backup', false)),
       isLoweredAfter(slice('backup', true)),
       isLoweredAfter(wait, wait),
+      isLoweredAfter(slice('invalidation', true)),
+      isLoweredAfter(...Array(40).fill([slice('invalidation', true), wait]).flat()),
       isLoweredAfter(drain),
     ]))`
   const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
   const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
   const isTuned = /^v2[0246]\./.test(process.version)
-  expect(lowered).toEqual([false, isTuned, false, isTuned, isTuned, false, isTuned, false])
+  expect(lowered).toEqual([false, isTuned, false, isTuned, isTuned, false, isTuned, false, isTuned, false])
 })
 
 it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly after the last such event", () => {
