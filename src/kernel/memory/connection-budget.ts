@@ -6,8 +6,9 @@
  * - A connection may always hold ALLOWANCE_BYTES, so small calls never wait for the budget.
  * - While the budget is *congested*, no queue grows. A connection holds only the frame that it reads or writes.
  * - While memory is short, a connection takes more only if the connections that hold more than it, and the writes that
- *   wait for their replicas, hold less than FLOOR_BYTES together. Those writes need no client to finish. So the largest
- *   connection can always finish, and no set of connections can wait for each other.
+ *   wait for their replicas, hold less than FLOOR_BYTES together. No set of connections can therefore wait for each other.
+ * - Small writes of many connections can keep that floor occupied, so the waiting connections take turns in being
+ *   exempt from the bytes of the writes. The largest connection can therefore always finish.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
@@ -109,6 +110,8 @@ export class ConnectionBudget {
   #proceeding: ConnectionShare | undefined
   /** The connection that may grow although stalled ones hold the budget. */
   #overtaking: ConnectionShare | undefined
+  /** The connection for which the waiting writes do not count. */
+  #exempt: ConnectionShare | undefined
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -157,7 +160,7 @@ export class ConnectionBudget {
   record(share: ConnectionShare, bytes: number): void {
     const change = bytes === share.bytes ? 0 : countedBytes(bytes) - countedBytes(share.bytes)
     share.bytes = bytes
-    if (share.holders.length === 0) this.#waiting.delete(share)
+    if (share.holders.length === 0) this.#forget(share)
     if (change === 0) return
     this.heldBytes += change
     this.isCongested = this.heldBytes > this.#queuesBytes
@@ -169,7 +172,11 @@ export class ConnectionBudget {
 
   admits(share: ConnectionShare): boolean {
     if (share === this.#overtaking) return true
-    const isNext = this.#waiting.size === 0 || share === this.#proceeding || this.#large.has(share)
+    const isNext =
+      this.#waiting.size === 0 ||
+      share === this.#proceeding ||
+      share === this.#exempt ||
+      this.#large.has(share)
     if (isNext && this.#hasRoomFor(share)) return true
     this.#waiting.add(share)
     this.#check.wake()
@@ -184,9 +191,21 @@ export class ConnectionBudget {
 
   #hasRoomFor(share: ConnectionShare): boolean {
     if (this.heldBytes + this.#writeBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
-    let aheadBytes = this.#writeBytes
+    let aheadBytes = share === this.#exempt ? 0 : this.#writeBytes
     for (const { bytes } of this.#large) if (bytes > share.bytes) aheadBytes += bytes
     return aheadBytes < FLOOR_BYTES
+  }
+
+  #forget(share: ConnectionShare): void {
+    this.#waiting.delete(share)
+    if (share === this.#exempt) this.#exempt = undefined
+  }
+
+  #exemptLongestWaiting(): void {
+    const [longest] = this.#waiting
+    if (longest === undefined) return
+    this.#exempt = longest
+    if (this.#hasRoomFor(longest)) this.#proceed(longest)
   }
 
   #wakeSoon(): void {
@@ -238,6 +257,7 @@ export class ConnectionBudget {
     }
     if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
       this.#letNewestOvertake()
+    if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
     return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
   }

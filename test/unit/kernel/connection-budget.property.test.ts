@@ -57,9 +57,10 @@ const kinds = fc.array(
   { minLength: 1, maxLength: 4 },
 )
 
-async function run(crowd: readonly Kind[], isReserveLow: boolean) {
+async function run(crowd: readonly Kind[], isReserveLow: boolean, writeBytes = 0) {
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isReserveLow })
+  budget.addWriteBytes(writeBytes)
   let peakBytes = 0
   const onGrown = (): void => {
     peakBytes = Math.max(peakBytes, budget.heldBytes)
@@ -111,3 +112,14 @@ it.for([false, true])(
     expect(budget.portionBytes).toBeGreaterThan(1000 * KIB)
   },
 )
+
+it('connections finish although the writes of others keep the floor occupied', async () => {
+  await fc.assert(
+    fc.asyncProperty(kinds, async (crowd) => {
+      const few = crowd.map((kind) => ({ ...kind, count: 1 + (kind.count % 4) }))
+      const { live } = await run(few, true, FLOOR_BYTES)
+      expect(live.map(({ end }) => end)).toEqual(live.map(() => 'finished'))
+    }),
+    { numRuns: 20 },
+  )
+})
