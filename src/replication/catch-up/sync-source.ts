@@ -193,7 +193,7 @@ export class SyncSource {
         this.#proposePromotion(session, nowMs)
         break
       case SyncStatus.busy:
-        // The learner is busy receiving other partitions. This is no failure, so the retry delay does not grow.
+        // The learner receives other partitions, or waits for evictions. This is no failure, so the delay does not grow.
         if (!session.followsPrimaryLog) session.overwritingSinceMs = undefined
         this.#queue(session, BUSY_RETRY_MS)
         this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_RETRY_MS, this.#busyUntilMs.get(node) ?? 0))

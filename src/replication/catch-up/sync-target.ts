@@ -177,18 +177,18 @@ export class SyncTarget {
     const number = r.varint()
     const fromHash = r.uint32()
     const toHash = r.uint32()
-    const { engine, room } = this.#parts
-    const { entriesBytes } = engine
+    const evictableBytes = this.#evictableBytes(replica)
     const isReplaced = this.#replace(replica, from, body, r, fromHash, toHash)
     // The ranges in flight from several primaries can fill the memory before a quota reaches them. The attempt ends only
-    // after a range that added data, so every attempt makes progress, and old data can always be removed.
-    const mayContinue = isReplaced && !(engine.entriesBytes > entriesBytes && room.isFarExceeded())
+    // after a range that added evictable entries, so each attempt makes progress, and ends only if eviction helps.
+    const isTooFull = this.#evictableBytes(replica) > evictableBytes && this.#parts.room.isFarExceeded()
     if (replica.state.kind === 'learner') {
       // A failure ends the attempt, because a later range would make the failed range count as verified (R145).
-      if (mayContinue) replica.state.learner.markVerifiedUpTo(toHash)
+      if (isReplaced && !isTooFull) replica.state.learner.markVerifiedUpTo(toHash)
       else replica.state.learner.interrupt()
     }
-    this.#answer(from, syncName, mayContinue ? SyncStatus.applied : SyncStatus.broken, number)
+    const status = isTooFull ? SyncStatus.busy : SyncStatus.applied
+    this.#answer(from, syncName, isReplaced ? status : SyncStatus.broken, number)
   }
 
   /** Handles SYNC_END, which follows the last range. @throws CacheError PROTOCOL_ERROR if the frame is malformed */
@@ -227,6 +227,12 @@ export class SyncTarget {
     const { state } = replica
     if (state.kind !== 'learner') return false
     return state.learner.isCurrentAttempt(syncName.session, syncName.attempt) || !this.#checksSession
+  }
+
+  /** The bytes of the regions without a budget, from which quotas evict first. */
+  #evictableBytes({ partition }: Replica): number {
+    const { engine } = this.#parts
+    return engine.partitionBytes(partition) - engine.budgetedBytes(partition)
   }
 
   #syncingCount(): number {

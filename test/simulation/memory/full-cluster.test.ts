@@ -11,6 +11,7 @@ import { gatherMemoryReports } from '../../../src/node/admin/memory-reports.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { EVICTIONS_PER_WRITE } from '../../../src/replication/primary/expiry-and-eviction.ts'
 import type { DataPlane } from '../../../src/server/data-plane.ts'
+import { memoryStore } from '../../../src/testing/index.ts'
 import {
   createTestCluster,
   type TestCluster,
@@ -123,6 +124,20 @@ describe('a full cluster', () => {
       await writeUntilBalanced()
     },
   )
+
+  it('copies at full speed to a small joining node if nothing can be evicted', async () => {
+    const regions = [{ name: 'sessions' }, { name: 'carts', write: 'behind' as const }]
+    await start({ node: { ...SMALL, memoryLimitBytes: 48 * MIB }, eachNode: limitOf('node-4', 15), regions })
+    cache.on('storeError', () => {})
+    const store = { ...memoryStore(), write: () => Promise.reject(new Error('the database is down')) }
+    const carts = cache.region('carts', { store, flushInterval: '1h' })
+    for (let at = 0; at < 900; at++) await cluster.run(carts.set(`cart-${at}`, PAGE))
+    cluster.startNode(cluster.addNode())
+    const isBalanced = ({ replicator: { primaries } }: DataPlane): boolean =>
+      primaries.length >= 4 && primaries.every(({ learners }) => learners.length === 0)
+    await cluster.waitFor(() => planes().length === 4 && planes().every(isBalanced), 5000)
+    expect(planes()[3]?.memory.level).toBe('high')
+  })
 
   it('keeps its budgeted region and its newest entries while it replaces the replicas of a dead node', async () => {
     await start({ nodes: 4 })
