@@ -207,6 +207,10 @@ export class RequestRunner implements SessionHandlers, Holder {
     return this.#requests.heldBytes + this.#uploadedWrites.bufferBytes + resultBytes
   }
 
+  get writeBytes(): number {
+    return this.#results.writeBytes
+  }
+
   /** An upload stays until the client sends the write that uses it. */
   get awaitsPeer(): boolean {
     return this.#uploadedWrites.bufferBytes > 0 && this.#requests.isEmpty

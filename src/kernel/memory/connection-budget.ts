@@ -8,7 +8,8 @@
  * - While memory is short, a connection takes more only if the connections that hold more than it, and the writes that
  *   wait for their replicas, hold less than FLOOR_BYTES together. No set of connections can therefore wait for each other.
  * - Small writes of many connections can keep that floor occupied, so the waiting connections take turns in being
- *   exempt from the bytes of the writes. The largest connection can therefore always finish.
+ *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
+ *   while the connection's own writes fit into its allowance.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
@@ -23,6 +24,8 @@ export interface Holder {
   readonly heldBytes: number
   /** Whether the bytes stay until the peer sends or reads more. */
   readonly awaitsPeer?: boolean
+  /** The memory of its writes that wait for their replicas. */
+  readonly writeBytes?: number
   /** Called when the connection may ask again, after `mayGrow` has returned false. */
   proceed(): void
   /** Drops the bytes, and ends the connection. */
@@ -191,9 +194,14 @@ export class ConnectionBudget {
 
   #hasRoomFor(share: ConnectionShare): boolean {
     if (this.heldBytes + this.#writeBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
-    let aheadBytes = share === this.#exempt ? 0 : this.#writeBytes
+    const isExempt = share === this.#exempt && mayBeExempt(share)
+    return this.#bytesAheadOf(share) + (isExempt ? 0 : this.#writeBytes) < FLOOR_BYTES
+  }
+
+  #bytesAheadOf(share: ConnectionShare): number {
+    let aheadBytes = 0
     for (const { bytes } of this.#large) if (bytes > share.bytes) aheadBytes += bytes
-    return aheadBytes < FLOOR_BYTES
+    return aheadBytes
   }
 
   #forget(share: ConnectionShare): void {
@@ -202,10 +210,12 @@ export class ConnectionBudget {
   }
 
   #exemptLongestWaiting(): void {
-    const [longest] = this.#waiting
-    if (longest === undefined) return
-    this.#exempt = longest
-    if (this.#hasRoomFor(longest)) this.#proceed(longest)
+    for (const share of this.#waiting) {
+      if (!mayBeExempt(share) || this.#bytesAheadOf(share) >= FLOOR_BYTES) continue
+      this.#exempt = share
+      this.#proceed(share)
+      return
+    }
   }
 
   #wakeSoon(): void {
@@ -271,6 +281,10 @@ export class ConnectionBudget {
     for (const holder of [...share.holders]) holder.cancel?.(error)
     share.update()
   }
+}
+
+function mayBeExempt({ holders }: ConnectionShare): boolean {
+  return holders.every(({ writeBytes = 0 }) => writeBytes <= ALLOWANCE_BYTES)
 }
 
 function countedBytes(bytes: number): number {

@@ -195,6 +195,9 @@ export class SyncSource {
       case SyncStatus.busy:
         // The learner receives other partitions, or waits for evictions. This is no failure, so the delay does not grow.
         if (!session.followsPrimaryLog) session.overwritingSinceMs = undefined
+        // An attempt that has sent ranges has made progress, so it keeps its turn among the learners (R148).
+        else if (attempt.phase !== 'beginning') session.overwritingSinceMs = nowMs
+        this.#delayAfterWaste(node, attempt.inFlightBytes)
         this.#queue(session, BUSY_RETRY_MS)
         this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_RETRY_MS, this.#busyUntilMs.get(node) ?? 0))
         break
@@ -258,14 +261,18 @@ export class SyncSource {
     if (kind === 'queued') return
     const { node, attempt } = session
     const wastedBytes = (attempt?.inFlightBytes ?? 0) + (attempt?.stages.range?.failed ? REFUSED_BYTES : 0)
-    const fromMs = Math.max(this.#parts.clock.monotonicMs(), this.#busyUntilMs.get(node) ?? 0)
-    this.#busyUntilMs.set(node, fromMs + Math.floor(wastedBytes / WASTED_BYTES_PER_MS))
+    this.#delayAfterWaste(node, wastedBytes)
     this.#queue(session, backoffMs(RETRY, session.failures++))
     this.#parts.logger.info('restarting the catch-up of a learner', {
       partition: session.replica.partition,
       peer: this.#parts.topology.nodeId(session.node),
       why,
     })
+  }
+
+  #delayAfterWaste(node: NodeIndex, wastedBytes: number): void {
+    const fromMs = Math.max(this.#parts.clock.monotonicMs(), this.#busyUntilMs.get(node) ?? 0)
+    this.#busyUntilMs.set(node, fromMs + Math.floor(wastedBytes / WASTED_BYTES_PER_MS))
   }
 
   #queue(session: SyncSession, delayMs: number): void {

@@ -113,13 +113,30 @@ it.for([false, true])(
   },
 )
 
+const SMALL_BEFORE_LARGE: Kind[] = [
+  { count: 0, stepsKib: [20, 20, 20], peerMs: 300 },
+  { count: 14, stepsKib: [1000, 20], peerMs: 5 },
+]
+
 it('connections finish although the writes of others keep the floor occupied', async () => {
   await fc.assert(
     fc.asyncProperty(kinds, async (crowd) => {
-      const few = crowd.map((kind) => ({ ...kind, count: 1 + (kind.count % 4) }))
+      const few = crowd.map((kind) => ({ ...kind, count: 1 + (kind.count % 16) }))
       const { live } = await run(few, true, FLOOR_BYTES)
       expect(live.map(({ end }) => end)).toEqual(live.map(() => 'finished'))
     }),
-    { numRuns: 20 },
+    { numRuns: 20, examples: [[SMALL_BEFORE_LARGE]] },
   )
+})
+
+it('a connection whose own writes wait is not exempt from the floor', async () => {
+  const time = new VirtualTime()
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+  const share = budget.open('client')
+  share.add({ heldBytes: 0, writeBytes: FLOOR_BYTES, proceed: () => share.mayGrow() })
+  budget.addWriteBytes(FLOOR_BYTES)
+  expect(share.mayGrow()).toBe(false)
+  await time.advance(STALL_MS)
+  expect(share.mayGrow()).toBe(false)
+  budget.close()
 })
