@@ -5,6 +5,7 @@
 
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { discardBuffer } from '../../kernel/memory/free-buffer.ts'
 import { IS_NODE } from '../system/runtime.ts'
 
 /**
@@ -88,8 +89,7 @@ export function pauseOptimization(): void {
 
 /**
  * Briefly stops new optimizations if V8's compile queue takes too much memory, so that the compilers can catch up. This
- * happens, for example, when the process first detaches an ArrayBuffer. V8 then discards most of its optimized code and
- * queues hundreds of functions, which take up to 50 MB.
+ * happens when a new kind of work makes V8 discard much of its optimized code at once.
  */
 export function limitCompilerQueue(): void {
   if (pause === undefined && getHeapStatistics().malloced_memory > COMPILER_BYTES_MAX) pauseFor(CATCH_UP_MS)
@@ -130,6 +130,9 @@ let gc: ((options?: { type: 'minor' }) => void) | undefined
 export function sizeHeapForNode(): void {
   if (!IS_NODE) return
   setFlagsFromString(`--heap-growing-percent=${HEADROOM_PERCENT}`)
+  // Optimized code assumes that no ArrayBuffer was ever detached, but a node frees buffers that way in a burst. V8 would
+  // then discard most of its code, and take up to 50 MB to compile it again just when memory is shortest.
+  discardBuffer(new ArrayBuffer(1))
   if (!IS_MEASURED) return
   // Allow only one compilation at a time, because each takes several MiB. Node.js 20 does not have this flag.
   if (!process.versions.node.startsWith('20.')) setFlagsFromString('--concurrent-turbofan-max-threads=1')
