@@ -302,6 +302,8 @@ export const Flag = {
   pieces: 0x04,
   /** An unsubscribe only says that the subscription is registered at the next primaries of some partitions. */
   moved: 0x02,
+  /** A watch ends with a limit for the size of its answer (protocol version 13). */
+  answerLimit: 0x40,
 } as const
 
 /** The wire codes for the durability of a write. `region` selects the region's default. */
@@ -536,7 +538,7 @@ export class Operation {
    * PENDING, it is a key hash.
    */
   bucket = 0
-  /** The size limit for the keys in a SCAN result. The scan stops after the bucket that exceeds this limit. */
+  /** The size limit for the result of a SCAN or a WATCH, which stops after the bucket or record that exceeds it. */
   bytesMax = 0
   /**
    * The bytes in [patternStart, patternEnd) depend on the opcode:
@@ -860,6 +862,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.mode = r.uint8()
       readKey(r, op)
       readNumbers(r, op, 4)
+      op.bytesMax = op.flags & Flag.answerLimit ? r.varint() : Number.MAX_SAFE_INTEGER
       return
     case Opcode.lock:
     case Opcode.unlock:

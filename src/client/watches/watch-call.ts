@@ -1,9 +1,10 @@
 /** The operation WATCH, which asks a node for the changes after given positions in the logs of its partitions. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
-import { NameKind, Opcode } from '../../wire/operations.ts'
-import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
+import { Flag, NameKind, Opcode } from '../../wire/operations.ts'
+import { ANSWER_LIMIT_VERSION, ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
 import type { CallDescription } from '../calls/described-call.ts'
+import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
@@ -15,6 +16,8 @@ export interface WatchedName {
   readonly key: string | undefined
   /** The key or pattern as stored, prefix included. */
   readonly name: Uint8Array
+  /** Returns how much memory the next answer of a node may take. Only a node that watches for others needs a limit. */
+  readonly answerBytesMax?: (() => number) | undefined
 }
 
 /** A change as a node reports it. */
@@ -55,22 +58,27 @@ interface Decoding {
 }
 
 export function describeWatch(
-  { region, key, name }: WatchedName,
+  { region, key, name, answerBytesMax }: WatchedName,
   positions: readonly LogPosition[],
   waitMs: number,
   values: ValueCodec,
 ): CallDescription<readonly Section[]> {
+  const limitFor = (link: Link): WatchedName['answerBytesMax'] =>
+    link.streamVersion >= ANSWER_LIMIT_VERSION ? answerBytesMax : undefined
   return {
     operation: 'watch',
     opcode: Opcode.watch,
     region,
     at: positions[0]?.partition ?? 0,
-    write(w) {
+    flags: (_, link) => (limitFor(link) === undefined ? 0 : Flag.answerLimit),
+    write(w, _, link) {
       w.varint(waitMs)
       w.uint8(key === undefined ? NameKind.pattern : NameKind.channel)
       w.blob(name)
       w.varint(positions.length)
       for (const position of positions) writePosition(w, position)
+      const bytesMax = limitFor(link)?.()
+      if (bytesMax !== undefined) w.varint(bytesMax)
     },
     read(r) {
       const decoding: Decoding = { values, region: region.unprefixed, pendingDecodes: [] }

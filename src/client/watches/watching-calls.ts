@@ -26,6 +26,7 @@ export function watch<T>(
   calls: RegionCalls,
   name: string | KeyPattern,
   rawOptions: WatchOptions | undefined,
+  answerBytesMax?: WatchedName['answerBytesMax'],
 ): Promise<Watch<T>> {
   const { core, region } = calls
   return calls.enterSteps(
@@ -36,7 +37,7 @@ export function watch<T>(
       const { signal, from } = options ?? {}
       throwIfAborted(signal)
       const deadline = { ...core.deadline(options) }
-      const keyOrPattern = parseKeyOrPattern(core.router, region, name)
+      const keyOrPattern = { ...parseKeyOrPattern(core.router, region, name), answerBytesMax }
       const start = (): WatchStart => startOf(core.router, keyOrPattern)
       const positions = from === undefined ? undefined : decodeCursor(from, start().scope)
       const newWatch = new OpenWatch(keyOrPattern, core, start, positions)

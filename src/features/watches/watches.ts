@@ -25,7 +25,7 @@ import type { CallerAccess } from '../../server/caller-access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import { NameKind, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { ChangeKind, readPosition, SectionState } from '../../wire/watching.ts'
+import { CHANGE_OVERHEAD_BYTES, ChangeKind, readPosition, SectionState } from '../../wire/watching.ts'
 import type { UnacknowledgedChanges } from '../near-caches/unacknowledged-changes.ts'
 import { LogReader } from './log-reader.ts'
 
@@ -79,6 +79,8 @@ interface Request {
   readonly access: WatchAccess | undefined
   /** The client's log position in each partition. */
   readonly cursors: ReadonlyMap<number, Cursor>
+  /** The client's limit for the memory that the decoded answer takes. */
+  readonly bytesMax: number
   readonly answer: Outcome
 }
 
@@ -104,6 +106,7 @@ export class Watches {
   readonly #answerBuffer = new ByteWriter(4096)
   #answerBytesTarget = 0
   #sectionCount = 0
+  #changeCount = 0
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
   /** The end of the backlog, and the topology, at the last poll. */
@@ -138,6 +141,7 @@ export class Watches {
       name,
       access,
       cursors: cursorsOf(op, body),
+      bytesMax: op.bytesMax,
       answer,
     }
     if (this.#waitingRequests.length === 0) this.#polledBacklogEnd = replicator.backlog.end
@@ -226,6 +230,7 @@ export class Watches {
     this.#ports.replicator.log.lending.lastWatchedMs = this.#ports.clock.monotonicMs()
     this.#sections.clear()
     this.#sectionCount = 0
+    this.#changeCount = 0
     this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
       for (const cursor of cursors.values())
@@ -254,7 +259,7 @@ export class Watches {
       this.#writeEmptySection(cursor, SectionState.known)
       return
     }
-    if (this.#sections.length > this.#answerBytesTarget || this.#recordsLeft <= 0) {
+    if (this.#isAnswerFull(request) || this.#recordsLeft <= 0) {
       this.#unfinishedPartitions.add(cursor.partition)
       return
     }
@@ -275,7 +280,6 @@ export class Watches {
   /** Passes on the changes from the record `first` on, as far as they are committed. */
   #writeCommittedChanges(request: Request, cursor: Cursor, replica: Replica, first: number): void {
     const { backlog } = this.#ports.replicator
-    const w = this.#sections
     let record = first
     let isOpen = false
     const open = (): void => {
@@ -284,7 +288,7 @@ export class Watches {
       this.#beginSection(cursor, SectionState.known)
     }
     while (record !== NO_RECORD && backlog.sequence(record) <= replica.commitSequence) {
-      if (w.length > this.#answerBytesTarget || this.#recordsLeft-- <= 0) break
+      if (this.#isAnswerFull(request) || this.#recordsLeft-- <= 0) break
       const changes = this.#watchedChangesOf(record, request)
       if (!this.#areAcknowledged(request, cursor.partition, changes)) break
       const previousPosition = { epoch: cursor.epoch, sequence: cursor.sequence }
@@ -298,9 +302,15 @@ export class Watches {
         open()
         this.#writeChange(request, change, i === changes.length - 1 ? cursor : previousPosition)
       }
+      this.#changeCount += changes.length
       record = backlog.next(record)
     }
     if (isOpen) this.#endSection(cursor)
+  }
+
+  #isAnswerFull({ bytesMax }: Request): boolean {
+    const { length } = this.#sections
+    return length > this.#answerBytesTarget || length + this.#changeCount * CHANGE_OVERHEAD_BYTES > bytesMax
   }
 
   /** Whether the changes may be shown. In a coherent region, all near caches must have acknowledged them first. */

@@ -7,8 +7,10 @@
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'
+import { RegionCalls } from '../../client/calls/region-calls.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import { literalStart } from '../../client/searches/literal-start.ts'
+import { watch } from '../../client/watches/watching-calls.ts'
 import { abortedError, CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import { everyAligned, type Scheduler } from '../../kernel/scheduler.ts'
@@ -28,6 +30,7 @@ import { FEEDS } from './stream-feeds.ts'
  * reply.
  */
 const CHECK_INTERVAL_MS = 1_000
+const ANSWER_BYTES_MIN = 4096
 
 export interface OpenStreamsPorts {
   readonly gateways: Pick<CallerGateways, 'use'>
@@ -96,6 +99,10 @@ export class OpenStreams {
           scheduler,
           valueBytesMax,
           noteAllocated,
+          watch: (name, given) =>
+            watch(new RegionCalls(client.core, client.handle), name, given, () =>
+              this.#answerBytesMax(client),
+            ),
         })
       })
     } catch (error) {
@@ -111,6 +118,12 @@ export class OpenStreams {
   stop(): void {
     this.#isStopped = true
     for (const controller of this.#controllers) controller.abort(stoppingError())
+  }
+
+  /** A watch queues whole answers, and all streams may get one from each node at the same moment. */
+  #answerBytesMax({ core }: CacheClient<RawValue>): number {
+    const answerCount = this.#controllers.size * core.router.topology.nodes.length
+    return Math.max(ANSWER_BYTES_MIN, Math.floor(this.#ports.connections.messageBytesMax / answerCount))
   }
 
   #checkCredentials(caller: Caller, controller: AbortController): void {

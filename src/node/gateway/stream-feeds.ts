@@ -13,6 +13,7 @@ import { RegionCalls } from '../../client/calls/region-calls.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import { SharedSubscription, type SharingSubscriber } from '../../client/messages/shared-subscription.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
+import type { WatchOptions } from '../../client/options/methods.ts'
 import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watches/watch.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
@@ -20,6 +21,7 @@ import { type Retry, retrying } from '../../kernel/timing/retrying.ts'
 import { within } from '../../kernel/timing/sleep.ts'
 import type { ValueMessage } from '../../wire/services/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
+import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
 import type { Outbox } from './outbox.ts'
 import { valueMessage } from './value-message.ts'
 
@@ -34,6 +36,8 @@ export interface FeedPorts {
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
   noteAllocated(bytes: number): void
+  /** Opens a watch whose answers fit into this stream's share of the node's memory. */
+  watch(name: string | KeyPattern, options: WatchOptions): Promise<Watch<RawValue>>
 }
 
 type Feeds = {
@@ -140,10 +144,10 @@ function deliverer(
  * empty. During that pause, new changes stay in the logs of the nodes.
  */
 async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promise<void> {
-  const { client, outbox, options, scheduler } = ports
+  const { outbox, options, scheduler } = ports
   const name = nameOrPattern(request.key, request.pattern, 'Watch needs a key or a pattern')
   const from = request.cursor
-  let changes = await client.watch(name, from === '' ? options : { ...options, from })
+  let changes = await ports.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {
     // The stream must fail if a node refuses the watch. Only the internal type OpenWatch has a callback for that. The
@@ -153,7 +157,10 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
     for await (const change of changes) {
       const bytes =
         change.type === 'missed' ? 0 : change.key.length + (valueOfChange(change)?.bytes.length ?? 0)
-      outbox.add(() => watchReply(change, request.acceptLz4, ports.valueBytesMax), bytes)
+      outbox.add(
+        () => watchReply(change, request.acceptLz4, ports.valueBytesMax),
+        bytes + CHANGE_OVERHEAD_BYTES,
+      )
       if (isPausing || !outbox.isFull) continue
       isPausing = true
       // Close the watch only after the changes already received are queued. A cursor in the middle of an atomic group
@@ -168,8 +175,8 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
 
 /** Reopens the watch with retries, so that the stream survives a failover that outlasts the timeout of a call. */
 function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Promise<Watch<RawValue>> {
-  const { client, options } = ports
-  return retrying(ports, RETRY, options.signal, () => client.watch(name, { ...options, from }))
+  const { options } = ports
+  return retrying(ports, RETRY, options.signal, () => ports.watch(name, { ...options, from }))
 }
 
 function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {

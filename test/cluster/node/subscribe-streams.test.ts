@@ -37,6 +37,7 @@ async function start() {
         options: timeout === undefined ? { signal } : { signal, timeout },
         ended: new Promise((resolve) => signal.addEventListener('abort', () => resolve())),
         fail: () => {},
+        watch: () => expect.unreachable(),
         scheduler: cluster.time,
         valueBytesMax: 100_000,
         noteAllocated: (bytes) => allocated.push(bytes),

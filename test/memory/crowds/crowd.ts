@@ -44,13 +44,12 @@ export function drawCrowds(seed: number, limitBytes: number, hasTls: boolean): C
     const activity = ACTIVITIES[(CROWDS_PER_SEED * seed + at) % ACTIVITIES.length] as Crowd['activity']
     const path = pick([...PATHS, 'direct'] as const)
     const count = Math.min(pick([100, 300, COUNT_MAX, COUNT_MAX]), countMax(path, limitBytes, hasTls))
-    return { activity, pace: pick(PACES), path, count, valueBytes: pick(sizesOf(activity, path)) }
+    return { activity, pace: pick(PACES), path, count, valueBytes: pick(sizesOf(activity)) }
   })
 }
 
-/** Leaves out the two cases that docs/reference/limits.md lists as costing more entries. */
-function sizesOf(activity: Crowd['activity'], path: Crowd['path']): number[] {
-  if (activity === 'watch' && path === 'plain') return [200, 1000]
+/** Replaced values are not large, because docs/reference/limits.md lists that case as costing more entries. */
+function sizesOf(activity: Crowd['activity']): number[] {
   const replacesValues = activity === 'write' || activity === 'watch' || activity === 'near-caches'
   const largest = activity === 'one-channel' ? RECEIVED_BYTES : 500_000
   return [1000, 16_000, 60_000, replacesValues ? 200 : largest]
@@ -86,13 +85,15 @@ export function parseCrowd(description: string): Crowd {
 }
 
 /** The keys that each member reads or writes once, or the messages and changes that it gets. */
-export function keysOf({ activity, pace, count, valueBytes }: Crowd): string[] {
+export function keysOf({ activity, pace, path, count, valueBytes }: Crowd): string[] {
   // Limit the work of the whole crowd, which two cores have to finish within the timeout of a call.
   // A watch has only one answer under way, so a pause shows nothing more if more bytes follow.
   const receivedBytes =
     pace === 'paused' && activity !== 'watch' ? RECEIVED_BYTES : Math.min(RECEIVED_BYTES, (500 * MB) / count)
+  // A process receives only about 10,000 replies of plain gRPC in a second.
+  const receivedValues = path === 'plain' ? 50_000 : 500_000
   const [bytes, values] =
-    activity === 'write' ? [Math.min(MB, (150 * MB) / count), 100_000] : [receivedBytes, 500_000]
+    activity === 'write' ? [Math.min(MB, (150 * MB) / count), 100_000] : [receivedBytes, receivedValues]
   const length = Math.ceil(Math.min(bytes / valueBytes, values / count))
   return Array.from({ length }, (_, at) => `{crowd}:${at}`)
 }

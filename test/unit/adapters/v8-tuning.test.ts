@@ -89,3 +89,28 @@ it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly af
   expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v2[0246]\./.test(process.version))
   expect(stdout).toMatch(/completed.*alsoAfter.*TURBOFAN/)
 })
+
+it('V8 keeps its optimized code when a node first frees a buffer', () => {
+  const program = `
+    import { sizeHeapForNode } from '${FOLDER}/process/v8-tuning.ts'
+    import { discardBuffer } from '${FOLDER}/../kernel/memory/free-buffer.ts'
+    sizeHeapForNode()
+    const first = (bytes) => bytes[0];
+    %PrepareFunctionForOptimization(first);
+    first(new Uint8Array(1));
+    %OptimizeFunctionOnNextCall(first);
+    first(new Uint8Array(1))
+    discardBuffer(new ArrayBuffer(1))
+    first(new Uint8Array(1))
+    console.log(String(%ActiveTierIsTurbofan(first)))`
+  const args = [
+    '--no-warnings',
+    '--allow-natives-syntax',
+    '--import',
+    'tsx',
+    '--input-type=module',
+    '--eval',
+    program,
+  ]
+  expect(execFileSync(process.execPath, args, { encoding: 'utf8' }).trim()).toBe('true')
+})

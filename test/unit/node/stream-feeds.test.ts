@@ -5,10 +5,10 @@ import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
-/** @param client needs only the one method that its feed calls */
-function portsWith(client: object): FeedPorts {
+function portsWith(watch: unknown): FeedPorts {
   return {
-    client: client as FeedPorts['client'],
+    client: {} as FeedPorts['client'],
+    watch: watch as FeedPorts['watch'],
     outbox: new Outbox(
       (_, sent) => sent(),
       budgetOf().open('client'),
@@ -34,7 +34,7 @@ async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown;
     if (outcome !== 'pause') throw new CacheError(outcome, 'it failed')
     return Object.assign([], { cursor: 'paused' })
   }
-  const ports = portsWith({ watch })
+  const ports = portsWith(watch)
   const request = { region: '', key: 'k', cursor: '', acceptLz4: false }
   return { code: await FEEDS.watch(request, ports).catch((error: CacheError) => error.code), cursors }
 }
