@@ -35,6 +35,7 @@ import type { SecurityRecord } from '../topology/security-record.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
 const FORMAT = 6
+/** The oldest format that a node reads. It never rises, because stored data must open in every later release. */
 export const FORMAT_MIN = 1
 /** The size limit for a JSON metadata file. Each partition takes about 2 KiB in a part's metadata. */
 const JSON_BYTES_MAX = 256 * 1024 * 1024

@@ -39,6 +39,7 @@ export const FORMAT_UNENCRYPTED = 3
 export const FORMAT_GRACE = 2
 /** The oldest snapshot format, which supports neither grace periods nor entries hidden by an invalidated tag. */
 export const FORMAT_PLAIN = 1
+/** The oldest format that a node reads. It never rises, because stored data must open in every later release. */
 const FORMAT_MIN = 1
 
 export type SnapshotKind = 'full' | 'incremental'

@@ -45,7 +45,7 @@ it.each([
     // An ordinary client decodes this value to the fields of a `RawValue`, which the internal client would deliver.
     const value = { codec: Codec.bytes, bytes: Buffer.alloc(valueBytes) }
     const keys = Array.from({ length: keyCount }, (_, at) => `{a}:${at}`)
-    await cluster.run(cache.mset(keys.map((key) => [key, value])))
+    await cluster.run(cache.mset(keys.map((key) => [key, value] as const)))
     await cluster.time.advance(3000)
     expect(connections.messageBytes).toBeGreaterThan(0)
     // Once the budget is spent, each stream may fill its guaranteed 32 KiB, and take one more answer.

@@ -7,8 +7,8 @@
  * - A majority of the voters are available and still have their disks.
  * - The partition has as many in-sync replicas as its region requires.
  *
- * No voter may lose its vote if fewer than three voters would be left. In runs with sites, the synchronizers keep
- * running.
+ * No voter may lose its vote if fewer than three voters would be left. The applications have ended by then, because they
+ * would make such a run four times as long. In runs with sites, the synchronizers keep running.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
