@@ -18,7 +18,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import type { ScanOptions } from '../options/client-options.ts'
 
 /** Pages requested concurrently. */
-const CONCURRENT_PAGES = 8
+export const CONCURRENT_PAGES = 8
 const BATCH_SIZE_DEFAULT = 500
 /** Assumed length of a key in bytes, to convert `batchSize` into a page size. */
 const KEY_BYTES_GUESS = 32

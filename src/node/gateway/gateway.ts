@@ -17,6 +17,7 @@ import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
 import { deleteMatching } from '../../client/searches/invalidation.ts'
+import { CONCURRENT_PAGES } from '../../client/searches/scan.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { type TransferBudget, UNBUDGETED_BYTES_MAX } from '../../kernel/memory/transfer-budget.ts'
 import type * as api from '../../wire/services/cache-service.ts'
@@ -153,7 +154,8 @@ export class Gateway implements api.CacheService {
     const keys: string[] = []
     const scan = client.scan(pattern === '' ? undefined : pattern, {
       ...callOptions(call),
-      batchSize: limit,
+      // The pages that the scan reads ahead are dropped at the end of the call, so together they hold one `limit`.
+      batchSize: Math.ceil(limit / CONCURRENT_PAGES),
       ...(cursor === '' ? {} : { cursor }),
     })
     let pageCursor = scan.cursor
