@@ -13,7 +13,9 @@ import { type Crowd, type CrowdSetting, channelOf, describeCrowd, keysOf, REGION
 import { MB } from '../values.ts'
 import { atOnce, type OperationContext, type Operations } from './operation.ts'
 
+/** A crowd may evict this share of the entries, and EVICTED_EXTRA_BYTES more (docs/reference/limits.md). */
 const EVICTED_SHARE_MAX = 0.1
+const EVICTED_EXTRA_BYTES = 48 * MB
 /** A delay that is long enough for a node to sample its memory several times and evict entries. */
 const SETTLE_MS = 2000
 /** The bystander's values are too large for the allowance of a connection. */
@@ -58,7 +60,8 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   say(
     `    evicted ${evicted}, ${eventCount} events, ${codes.length} errors, a bystander waited ${Math.round(waitMs)} ms`,
   )
-  if (evictedShare > EVICTED_SHARE_MAX) scene.fail(`the crowd has evicted ${evicted}`)
+  if (evictedShare > EVICTED_SHARE_MAX + EVICTED_EXTRA_BYTES / before.bytes)
+    scene.fail(`the crowd has evicted ${evicted}`)
   // A node may disconnect the members that hold its memory without progress.
   if (crowd.pace !== 'paused')
     for (const code of codes) refusals.count(Object.assign(new Error(code), { code }))
