@@ -136,6 +136,14 @@ export class ConnectionBudget {
     return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / this.connectionCount)
   }
 
+  /** Divides the budget for messages, or the node's free memory if that is more, among `count` receivers. */
+  messageBytesForEachOf(count: number): number {
+    const { memory } = this.#ports
+    let spareBytes = memory.limitBytes
+    while (spareBytes > FLOOR_BYTES && memory.isReserveLow(spareBytes)) spareBytes /= 2
+    return Math.floor(Math.max(spareBytes, this.messageBytesMax) / count)
+  }
+
   /** How many bytes the peers may send unasked to those connections that cannot stop reading. */
   get windowBytesMax(): number {
     return Math.max(FLOOR_BYTES, this.#ports.memory.limitBytes * WINDOWS_SHARE)

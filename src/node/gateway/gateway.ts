@@ -150,12 +150,12 @@ export class Gateway implements api.CacheService {
     const { pattern, cursor } = request
     const limit = request.limit === 0 ? SCAN_LIMIT_DEFAULT : Math.min(request.limit, SCAN_LIMIT_MAX)
     const client = await this.#clients(request.region)
-    await this.#transfers?.take('reply', call.signal, limit * SCANNED_KEY_BYTES)
+    // Each of the pages that the scan reads ahead may hold as many keys as the reply.
+    await this.#transfers?.take('reply', call.signal, CONCURRENT_PAGES * limit * SCANNED_KEY_BYTES)
     const keys: string[] = []
     const scan = client.scan(pattern === '' ? undefined : pattern, {
       ...callOptions(call),
-      // The pages that the scan reads ahead are dropped at the end of the call, so together they hold one `limit`.
-      batchSize: Math.ceil(limit / CONCURRENT_PAGES),
+      batchSize: limit,
       ...(cursor === '' ? {} : { cursor }),
     })
     let pageCursor = scan.cursor

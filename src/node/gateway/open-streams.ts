@@ -48,6 +48,8 @@ export class OpenStreams {
   readonly #ports: OpenStreamsPorts
   /** One controller for each open stream. It is aborted with the error that ends the stream. */
   readonly #controllers = new Set<AbortController>()
+  /** The Watch streams that have sent a change in the last one or two intervals of their check. */
+  readonly #busyWatches = new Set<AbortController>()
   #isStopped = false
 
   constructor(ports: OpenStreamsPorts) {
@@ -62,7 +64,12 @@ export class OpenStreams {
     const { signal } = controller
     const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
     call.signal.addEventListener('abort', () => controller.abort(abortedError(call.signal)))
+    let hasSentChange = false
     const send: StreamContext['send'] = (reply, onSent) => {
+      if ('change' in reply) {
+        hasSentChange = true
+        this.#busyWatches.add(controller)
+      }
       this.#checkCredentials(caller, controller)
       if (!signal.aborted) call.send(reply, onSent)
     }
@@ -75,6 +82,8 @@ export class OpenStreams {
     const checkTimer = everyAligned(scheduler, CHECK_INTERVAL_MS, () => {
       this.#checkCredentials(caller, controller)
       checkPermission?.()
+      if (!hasSentChange) this.#busyWatches.delete(controller)
+      hasSentChange = false
     })
     const options = callOptions({ timeoutMs: call.timeoutMs, signal })
     this.#controllers.add(controller)
@@ -101,7 +110,7 @@ export class OpenStreams {
           noteAllocated,
           watch: (name, given) =>
             watch(new RegionCalls(client.core, client.handle), name, given, () =>
-              this.#answerBytesMax(client),
+              this.#answerBytesMax(controller, client),
             ),
         })
       })
@@ -110,6 +119,7 @@ export class OpenStreams {
     } finally {
       checkTimer.cancel()
       this.#controllers.delete(controller)
+      this.#busyWatches.delete(controller)
     }
     throw signal.reason
   }
@@ -120,10 +130,14 @@ export class OpenStreams {
     for (const controller of this.#controllers) controller.abort(stoppingError())
   }
 
-  /** A watch queues whole answers, and all streams may get one from each node at the same moment. */
-  #answerBytesMax({ core }: CacheClient<RawValue>): number {
-    const answerCount = this.#controllers.size * core.router.topology.nodes.length
-    return Math.max(ANSWER_BYTES_MIN, Math.floor(this.#ports.connections.messageBytesMax / answerCount))
+  /**
+   * A watch queues whole answers, and may get one from each node at the same moment. The busy watches share the memory
+   * for that. An idle one has a smaller share, because a burst may wake all of them.
+   */
+  #answerBytesMax(controller: AbortController, { core }: CacheClient<RawValue>): number {
+    const streamCount = (this.#busyWatches.has(controller) ? this.#busyWatches : this.#controllers).size
+    const answerCount = Math.max(1, streamCount * core.router.topology.nodes.length)
+    return Math.max(ANSWER_BYTES_MIN, this.#ports.connections.messageBytesForEachOf(answerCount))
   }
 
   #checkCredentials(caller: Caller, controller: AbortController): void {

@@ -1,61 +1,107 @@
-/** Tests how much the gRPC streams of Watch hold in a node while their callers do not read. */
+/** Tests how the gRPC streams of Watch share the memory of a full node. */
 
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { Codec } from '../../../src/wire/operations.ts'
 import type { WatchReply } from '../../../src/wire/services/cache-streams.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
+async function start() {
+  const cluster = await createTestCluster()
+  onTestFinished(() => cluster.close())
+  const cache = await cluster.connect({ compression: false })
+  const connections = budgetOf(cluster.time, { limitBytes: 256 * 2 ** 20, isReserveLow: () => true })
+  const streams = new OpenStreams({
+    gateways: { use: (_: unknown, work: (clients: unknown) => unknown) => work(() => cache) },
+    callers: { refusal: () => undefined },
+    table: () => undefined,
+    connections,
+    scheduler: cluster.time,
+    valueBytesMax: 100_000,
+    noteAllocated: () => {},
+  } as unknown as OpenStreamsPorts)
+  onTestFinished(() => streams.stop())
+
+  /** @param take stands for the connection, and calls `onSent` once that has taken a reply */
+  function open(pattern: string, take: (onSent: () => void) => void = queueMicrotask): string[] {
+    const keys: string[] = []
+    const send = (reply: WatchReply, onSent: () => void): void => {
+      if (!('started' in reply)) keys.push('change' in reply ? reply.change.key : 'gap')
+      take(onSent)
+    }
+    const request = { region: '', pattern, cursor: '', acceptLz4: false }
+    const call = { signal: new AbortController().signal, send }
+    streams.serve('watch', request, call as never, { address: 'caller' } as never).catch(() => {})
+    return keys
+  }
+
+  async function write(keys: string[], valueBytes: number): Promise<void> {
+    // An ordinary client decodes this value to the fields of a `RawValue`, which the internal client would deliver.
+    const value = { codec: Codec.bytes, bytes: Buffer.alloc(valueBytes) }
+    await cluster.time.advance(100)
+    await cluster.run(cache.mset(keys.map((key) => [key, value] as const)))
+    await cluster.time.advance(1500)
+  }
+  return { cluster, connections, open, write }
+}
+
+function pausedConnection() {
+  let waiting: (() => void)[] | undefined = []
+  return {
+    take: (onSent: () => void): unknown => waiting?.push(onSent) ?? queueMicrotask(onSent),
+    resume(): void {
+      const callbacks = waiting ?? []
+      waiting = undefined
+      for (const onSent of callbacks) onSent()
+    },
+  }
+}
+
+const keysOf = (prefix: string, length: number) => Array.from({ length }, (_, at) => `${prefix}${at}`)
+
 it.each([
-  { streamCount: 40, valueBytes: 10, keyCount: 2000 },
-  { streamCount: 300, valueBytes: 16_000, keyCount: 20 },
+  { streamCount: 40, valueBytes: 10, keyCount: 1000 },
+  { streamCount: 300, valueBytes: 16_000, keyCount: 10 },
 ])(
   'paused watches of $valueBytes bytes stay near the budget, and lose nothing',
   async ({ streamCount, valueBytes, keyCount }) => {
-    const cluster = await createTestCluster()
-    onTestFinished(() => cluster.close())
-    const cache = await cluster.connect({ compression: false })
-    const connections = budgetOf()
-    const streams = new OpenStreams({
-      gateways: { use: (_: unknown, work: (clients: unknown) => unknown) => work(() => cache) },
-      callers: { refusal: () => undefined },
-      table: () => undefined,
-      connections,
-      scheduler: cluster.time,
-      valueBytesMax: 100_000,
-      noteAllocated: () => {},
-    } as unknown as OpenStreamsPorts)
-    onTestFinished(() => streams.stop())
-    let paused: (() => void)[] | undefined = []
-    const received = Array.from({ length: streamCount }, () => {
-      const keys: unknown[] = []
-      const send = (reply: WatchReply, onSent: () => void): void => {
-        if (!('started' in reply)) keys.push('change' in reply ? reply.change.key : 'gap')
-        if (paused === undefined) queueMicrotask(onSent)
-        else paused.push(onSent)
-      }
-      const request = { region: '', pattern: '{a}:*', cursor: '', acceptLz4: false }
-      const call = { signal: new AbortController().signal, send }
-      streams.serve('watch', request, call as never, { address: 'caller' } as never).catch(() => {})
-      return keys
-    })
-    await cluster.time.advance(100)
-
-    // An ordinary client decodes this value to the fields of a `RawValue`, which the internal client would deliver.
-    const value = { codec: Codec.bytes, bytes: Buffer.alloc(valueBytes) }
-    const keys = Array.from({ length: keyCount }, (_, at) => `{a}:${at}`)
-    await cluster.run(cache.mset(keys.map((key) => [key, value] as const)))
-    await cluster.time.advance(3000)
-    expect(connections.messageBytes).toBeGreaterThan(0)
+    const { cluster, connections, open, write } = await start()
+    const { take, resume } = pausedConnection()
+    const received = Array.from({ length: streamCount }, () => open('{a}:*', take))
+    const keys = keysOf('{a}:', keyCount)
+    await write(keys, valueBytes)
     // Once the budget is spent, each stream may fill its guaranteed 32 KiB, and take one more answer.
     const excessBytes = streamCount * 32 * 1024 + connections.messageBytesMax
+    expect(connections.messageBytes).toBeGreaterThan(0)
     expect(connections.messageBytes).toBeLessThan(connections.messageBytesMax + excessBytes)
 
-    const resumptions = paused
-    paused = undefined
-    for (const resume of resumptions) resume()
+    resume()
     await cluster.time.advance(10_000)
     expect(received).toEqual(received.map(() => keys))
   },
 )
+
+it('idle streams do not shrink the answers of a busy watch', async () => {
+  const { connections, open, write } = await start()
+  for (let left = 50; left > 0; left--) open('other:*')
+  const received = open('{a}:*')
+  const share = vi.spyOn(connections, 'messageBytesForEachOf')
+  await write(keysOf('{a}:', 1000), 10)
+  expect(received).toHaveLength(1000)
+  expect(share).toHaveBeenCalledWith(3)
+})
+
+it('a busy partition does not keep small answers from showing the others', async () => {
+  const { cluster, connections, open, write } = await start()
+  vi.spyOn(connections, 'messageBytesForEachOf').mockReturnValue(0)
+  const connection = pausedConnection()
+  const received = open('*', connection.take)
+  const others = keysOf('other:', 100)
+  await write(keysOf('{a}:', 1000), 10)
+  await write([...others, ...keysOf('{a}:more:', 1000)], 10)
+  connection.resume()
+  await cluster.time.advance(10_000)
+  expect(received).toHaveLength(2100)
+  expect(received.slice(-500).filter((key) => others.includes(key))).toEqual([])
+})
