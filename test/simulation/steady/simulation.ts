@@ -47,6 +47,8 @@ import {
 
 /** The number of slow or failed calls after which the run has clearly failed and makes no more calls. */
 const WRONG_CALLS_MAX = 200
+/** The default `cacheTimeout`. A distant client that is cut off can need longer than this to find a relay. */
+const CACHE_TIMEOUT_MS = 1000
 /** How long to wait for pending calls at the end of a run. It is longer than any call's timeout. */
 const DRAIN_MS_MAX = 60_000
 /** When the workload's single very large call (thousands of keys) starts, as a fraction of the run's duration. */
@@ -102,6 +104,8 @@ class SteadyRun {
   readonly #obstacles: Obstacles | undefined
   /** Counts, for each key, the calls that may have caused the key to be loaded again. */
   readonly #changes = new Map<string, number>()
+  /** Counts, for each key, the calls that may have loaded it without the cluster, and so have not stored it. */
+  readonly #bypasses = new Map<string, number>()
   /** How often each planned operation has succeeded. */
   readonly #operations = new Map<string, number>()
 
@@ -247,7 +251,12 @@ class SteadyRun {
     const begunMs = time.monotonicMs()
     record.begin()
     run().then(
-      () => record.succeed(key, time.monotonicMs() - begunMs),
+      () => {
+        const tookMs = time.monotonicMs() - begunMs
+        if (tookMs >= CACHE_TIMEOUT_MS && this.#coverage.clientCuts > 0)
+          this.#bypasses.set(key, (this.#bypasses.get(key) ?? 0) + 1)
+        record.succeed(key, tookMs)
+      },
       (error: unknown) => {
         this.#log.say(`a call on ${key} from ${begunMs.toFixed(2)} fails with ${String(error)}`)
         record.fail(key, time.monotonicMs() - begunMs, error)
@@ -267,7 +276,7 @@ class SteadyRun {
     if (store === 'write-through' && longCall !== undefined && longCall.method !== 'mget') return []
     return busyKeys(this.#workload, 'value').flatMap((key) => {
       const [loads, changes] = [this.#database.loads.get(key) ?? 0, this.#changes.get(key) ?? 0]
-      if (loads <= 1 + LOADS_PER_CHANGE * changes) return []
+      if (loads <= 1 + LOADS_PER_CHANGE * changes + (this.#bypasses.get(key) ?? 0)) return []
       return [`${key} was loaded ${loads} times, although only ${changes} calls could have outdated it`]
     })
   }
