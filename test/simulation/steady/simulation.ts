@@ -253,7 +253,7 @@ class SteadyRun {
     run().then(
       () => {
         const tookMs = time.monotonicMs() - begunMs
-        if (tookMs >= CACHE_TIMEOUT_MS && this.#coverage.clientCuts > 0)
+        if (tookMs >= CACHE_TIMEOUT_MS && (this.#workload.plan?.obstacles?.cuts ?? 0) > 0)
           this.#bypasses.set(key, (this.#bypasses.get(key) ?? 0) + 1)
         record.succeed(key, tookMs)
       },
