@@ -113,8 +113,8 @@ export class ByteWriter {
 
   /** Writes an integer from 0 to 2^53 − 1 in 1 to 8 bytes. */
   varint(value: number): void {
-    if (value < 0x80) this.uint8(value)
-    else this.#longVarint(value)
+    if (value < 0x80 && this.length < this.bytes.length) this.bytes[this.length++] = value
+    else this.#anyVarint(value)
   }
 
   raw(source: Uint8Array, start = 0, end: number = source.length): void {
@@ -189,7 +189,7 @@ export class ByteWriter {
     this.#own = undefined
   }
 
-  #longVarint(value: number): void {
+  #anyVarint(value: number): void {
     this.reserve(8)
     const { bytes } = this
     let at = this.length
