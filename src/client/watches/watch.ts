@@ -281,8 +281,6 @@ export class OpenWatch implements Watch {
       else this.#addChange(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
     }
     this.#history.step(end)
-    // A node reads the partitions in the order of the request. This one goes last, so that it cannot fill every answer.
-    this.#idlePositions.delete(end.partition)
     this.#idlePositions.set(end.partition, end)
     if (state === SectionState.gap) this.#addMissed()
   }

@@ -44,6 +44,8 @@ const VALUES_BYTES_MAX = 256 * 1024
  * The most log records that all watches together read in one polling period, so that other requests are not held up.
  */
 const RECORDS_MAX = 5000
+/** An irrational step gives each watch all starting points, however many watches take turns. */
+const START_STEP = Math.SQRT1_2
 
 export interface WatchesPorts {
   readonly unacknowledged: UnacknowledgedChanges
@@ -107,6 +109,8 @@ export class Watches {
   #answerBytesTarget = 0
   #sectionCount = 0
   #changeCount = 0
+  /** Where in its list of partitions the last small answer began, from 0 to 1. */
+  #startShare = 0
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
   /** The end of the backlog, and the topology, at the last poll. */
@@ -233,7 +237,7 @@ export class Watches {
     this.#changeCount = 0
     this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
-      for (const cursor of cursors.values())
+      for (const cursor of this.#inReadingOrder(request))
         if (changed?.has(cursor.partition) !== false) this.#readPartition(request, cursor)
     } else {
       for (const partition of changed) {
@@ -242,6 +246,15 @@ export class Watches {
       }
     }
     return this.#sectionCount > 0
+  }
+
+  /** One busy partition could fill every small answer, so those begin at another partition each time. */
+  #inReadingOrder({ cursors, bytesMax }: Request): Iterable<Cursor> {
+    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER)
+      return cursors.values()
+    this.#startShare = (this.#startShare + START_STEP) % 1
+    const all = [...cursors.values()]
+    return [...all.splice(Math.floor(this.#startShare * all.length)), ...all]
   }
 
   #readPartition(request: Request, cursor: Cursor): void {

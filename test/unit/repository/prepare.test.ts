@@ -43,7 +43,7 @@ beforeEach(() => {
   folder = folderForTest()
   for (const name of ['scripts/prepare.mjs', 'scripts/node-version.cjs'])
     cpSync(join(root, name), join(folder, name))
-  for (const name of ['chunks', 'output', 'lib', 'commonjs'])
+  for (const name of ['chunks', 'constants', 'output', 'lib', 'commonjs'])
     write(`scripts/build-${name}.mjs`, stepNamed(name))
   for (const name of ['src', 'npm', 'node_modules/typescript/bin'])
     mkdirSync(join(folder, name), { recursive: true })
