@@ -112,6 +112,8 @@ it.runIf(isFull)('a restore writes only the entries that its options select', as
   const { addresses } = nodes
   await using cache = await connect({ ...PATIENT, nodes: addresses })
   const other = cache.region('other')
+  // The probes of the start live for a second, and a restore would count them.
+  await cache.clear()
   for (const region of [cache, other])
     for (let n = 0; n < 50; n++) await region.set(`${n % 2 === 0 ? 'a' : 'b'}:${n}`, `old ${n}`)
   await resultOf(addresses, 'backup', 'create', 'x', ...to)
