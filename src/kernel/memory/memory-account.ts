@@ -179,10 +179,11 @@ export class MemoryAccount {
   }
 
   /**
-   * Lets the final snapshot of a stopping node use part of the safety margin, so that the snapshot causes no eviction.
+   * Lets the final snapshot of a stopping node use half of the safety margin and the reserve for new writes before it
+   * causes eviction. The snapshot takes about 20 MiB, and after bursts a process may have nothing left of `JOB_BYTES`.
    */
   allowLastSnapshot(): void {
-    this.#jobBytes += (this.limitBytes - this.fullBytes) / 2
+    this.#jobBytes += (this.limitBytes + this.fullBytes) / 2 - this.#tightBytes
   }
 
   held(purpose: MemoryPurpose): number {

@@ -17,9 +17,10 @@ export const MEMBERS: Operations = {
   'restart-one': (scene) => restart(scene, [scene.target]),
 
   async 'restart-all'(scene) {
+    // A scan of the keys would itself evict entries for its garbage, if earlier bursts have used up the node's reserve.
     const count = async (): Promise<number> => {
       await sleep(SETTLE_MS)
-      return (await scene.cache.keys('page:*')).length
+      return (await scene.cache.stats()).entries
     }
     const before = await count()
     await restart(scene, scene.cluster.members)

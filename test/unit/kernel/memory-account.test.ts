@@ -57,6 +57,19 @@ describe('MemoryAccount', () => {
     expect(account.makeRoom(6 * MIB)).toBe(true)
   })
 
+  it('evicts for the last snapshot only to keep half of the margin, even if the reserve is already used up', () => {
+    const account = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
+    account.add('engine', 100 * MIB)
+    account.observe(206 * MIB)
+    account.allowLastSnapshot()
+    // Half of the margin ends at 241 MiB, and dead records may take 11.4 MiB of that.
+    const evicts = [229, 230].map((mebibytes) => {
+      account.observe(mebibytes * MIB)
+      return account.busyBytes >= account.highBytes
+    })
+    expect(evicts).toEqual([false, true])
+  })
+
   it('always leaves room for some entries, however much other memory the process uses', () => {
     const account = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
     account.observe(1000 * MIB)
