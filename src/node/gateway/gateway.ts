@@ -47,6 +47,8 @@ const BATCH_READ_BYTES_MAX = 256 * 1024 * 1024
 const SCANNED_KEY_BYTES = 64
 const SCAN_LIMIT_DEFAULT = 1_000
 const SCAN_LIMIT_MAX = 10_000
+/** Larger pages would make a scan a large transfer, for which a full node first collects garbage (transfer-budget.ts). */
+const SCAN_PAGE_KEYS_MAX = 5_000
 
 export class Gateway implements api.CacheService {
   readonly #clients: RegionClients
@@ -150,12 +152,13 @@ export class Gateway implements api.CacheService {
     const { pattern, cursor } = request
     const limit = request.limit === 0 ? SCAN_LIMIT_DEFAULT : Math.min(request.limit, SCAN_LIMIT_MAX)
     const client = await this.#clients(request.region)
-    // Each of the pages that the scan reads ahead may hold as many keys as the reply.
-    await this.#transfers?.take('reply', call.signal, CONCURRENT_PAGES * limit * SCANNED_KEY_BYTES)
+    const batchSize = Math.min(limit, SCAN_PAGE_KEYS_MAX)
+    // The pages that the scan reads ahead take more memory than its reply.
+    await this.#transfers?.take('reply', call.signal, CONCURRENT_PAGES * batchSize * SCANNED_KEY_BYTES)
     const keys: string[] = []
     const scan = client.scan(pattern === '' ? undefined : pattern, {
       ...callOptions(call),
-      batchSize: limit,
+      batchSize,
       ...(cursor === '' ? {} : { cursor }),
     })
     let pageCursor = scan.cursor

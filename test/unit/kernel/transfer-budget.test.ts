@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { HEAP_ALLOCATOR } from '../../../src/kernel/memory/process-memory.ts'
@@ -29,9 +29,10 @@ function nodeWith(engineMib: number) {
   }
   memory.add('engine', engineMib * MIB)
   sample()
+  const process = { sample, collect: sample }
   const budget = new TransferBudget({
     memory,
-    process: { sample, collect: sample },
+    process,
     clock: time,
     scheduler: time,
     valueBytesMax: 16 * MIB,
@@ -47,7 +48,7 @@ function nodeWith(engineMib: number) {
     ending.abort()
     return processBytes
   }
-  return { time, memory, budget, transfer }
+  return { time, memory, process, budget, transfer }
 }
 
 it("any burst of value transfers stays within the node's memory limit, and releases all reserved memory", async () => {
@@ -158,4 +159,14 @@ it('GetAndDelete waits for memory before it deletes, and never afterwards', asyn
   expect(deletions).toBe(0)
   holders[1]?.abort()
   expect((await time.until(reply, 1000)).found).toBe(true)
+})
+
+it.each([1000, 8193, 10_000])('a Scan with limit %i makes a full node collect no garbage', async (limit) => {
+  const { budget, process } = nodeWith(110)
+  const collect = vi.spyOn(process, 'collect')
+  const gateway = new Gateway(async () => ({ scan: () => ['key'] }) as never, 16 * MIB, budget)
+  const call = { signal: new AbortController().signal, timeoutMs: undefined }
+  const { keys } = await gateway.scan({ region: '', pattern: '', cursor: '', limit }, call)
+  expect(keys).toEqual(['key'])
+  expect(collect).not.toHaveBeenCalled()
 })
