@@ -48,8 +48,8 @@ export class OpenStreams {
   readonly #ports: OpenStreamsPorts
   /** One controller for each open stream. It is aborted with the error that ends the stream. */
   readonly #controllers = new Set<AbortController>()
-  /** The Watch streams that have sent a change in the last one or two intervals of their check. */
-  readonly #busyWatches = new Set<AbortController>()
+  /** The number of changes that all Watch streams have sent lately. Each check of a stream halves its part. */
+  #recentChanges = 0
   #isStopped = false
 
   constructor(ports: OpenStreamsPorts) {
@@ -64,14 +64,16 @@ export class OpenStreams {
     const { signal } = controller
     const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
     call.signal.addEventListener('abort', () => controller.abort(abortedError(call.signal)))
-    let hasSentChange = false
+    let recentChanges = 0
+    const setRecentChanges = (count: number): void => {
+      this.#recentChanges += count - recentChanges
+      recentChanges = count
+    }
     const send: StreamContext['send'] = (reply, onSent) => {
-      if ('change' in reply) {
-        hasSentChange = true
-        this.#busyWatches.add(controller)
-      }
       this.#checkCredentials(caller, controller)
-      if (!signal.aborted) call.send(reply, onSent)
+      if (signal.aborted) return
+      if ('change' in reply) setRecentChanges(recentChanges + 1)
+      call.send(reply, onSent)
     }
     const outbox = new Outbox(send, this.#ports.connections.open(caller.address), (error) => {
       controller.abort(error)
@@ -82,8 +84,7 @@ export class OpenStreams {
     const checkTimer = everyAligned(scheduler, CHECK_INTERVAL_MS, () => {
       this.#checkCredentials(caller, controller)
       checkPermission?.()
-      if (!hasSentChange) this.#busyWatches.delete(controller)
-      hasSentChange = false
+      setRecentChanges(Math.floor(recentChanges / 2))
     })
     const options = callOptions({ timeoutMs: call.timeoutMs, signal })
     this.#controllers.add(controller)
@@ -110,7 +111,7 @@ export class OpenStreams {
           noteAllocated,
           watch: (name, given) =>
             watch(new RegionCalls(client.core, client.handle), name, given, () =>
-              this.#answerBytesMax(controller, client),
+              this.#answerBytesMax(recentChanges, client),
             ),
         })
       })
@@ -119,7 +120,7 @@ export class OpenStreams {
     } finally {
       checkTimer.cancel()
       this.#controllers.delete(controller)
-      this.#busyWatches.delete(controller)
+      setRecentChanges(0)
     }
     throw signal.reason
   }
@@ -131,12 +132,13 @@ export class OpenStreams {
   }
 
   /**
-   * A watch queues whole answers, and may get one from each node at the same moment. The busy watches share the memory
-   * for that. An idle one has a smaller share, because a burst may wake all of them.
+   * A watch queues whole answers, and may get one from each node at the same moment. The watches share the memory for
+   * that in proportion to their recent changes. Each has at least an equal share, because a burst may wake all of them.
    */
-  #answerBytesMax(controller: AbortController, { core }: CacheClient<RawValue>): number {
-    const streamCount = (this.#busyWatches.has(controller) ? this.#busyWatches : this.#controllers).size
-    const answerCount = Math.max(1, streamCount * core.router.topology.nodes.length)
+  #answerBytesMax(recentChanges: number, { core }: CacheClient<RawValue>): number {
+    const equalDivisor = this.#controllers.size
+    const divisor = recentChanges === 0 ? equalDivisor : this.#recentChanges / recentChanges
+    const answerCount = Math.max(1, Math.min(divisor, equalDivisor) * core.router.topology.nodes.length)
     return Math.max(ANSWER_BYTES_MIN, this.#ports.connections.messageBytesForEachOf(answerCount))
   }
 

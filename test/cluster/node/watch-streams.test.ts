@@ -92,6 +92,18 @@ it('idle streams do not shrink the answers of a busy watch', async () => {
   expect(share).toHaveBeenCalledWith(3)
 })
 
+it('streams with a few changes leave most of the memory to a busy watch', async () => {
+  const { connections, open, write } = await start()
+  for (let left = 50; left > 0; left--) open('other:*')
+  const received = open('{a}:*')
+  await write(['other:1'], 10)
+  const share = vi.spyOn(connections, 'messageBytesForEachOf')
+  await write(['other:2', ...keysOf('{a}:', 1000)], 10)
+  expect(received).toHaveLength(1000)
+  // Each of the three nodes may answer at once, so a divisor below 6 gives the watch more than half of the memory.
+  expect(share.mock.calls.filter(([count]) => count < 6).length).toBeGreaterThan(0)
+})
+
 it('a busy partition does not keep small answers from showing the others', async () => {
   const { cluster, connections, open, write } = await start()
   vi.spyOn(connections, 'messageBytesForEachOf').mockReturnValue(0)
