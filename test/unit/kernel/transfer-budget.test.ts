@@ -162,11 +162,11 @@ it('GetAndDelete waits for memory before it deletes, and never afterwards', asyn
 })
 
 it.each([1000, 8193, 10_000])('a Scan with limit %i makes a full node collect no garbage', async (limit) => {
-  const { budget, process } = nodeWith(110)
+  const { time, budget, process } = nodeWith(110)
   const collect = vi.spyOn(process, 'collect')
   const gateway = new Gateway(async () => ({ scan: () => ['key'] }) as never, 16 * MIB, budget)
   const call = { signal: new AbortController().signal, timeoutMs: undefined }
-  const { keys } = await gateway.scan({ region: '', pattern: '', cursor: '', limit }, call)
-  expect(keys).toEqual(['key'])
+  const reply = gateway.scan({ region: '', pattern: '', cursor: '', limit }, call)
+  expect((await time.until(reply, 1000)).keys).toEqual(['key'])
   expect(collect).not.toHaveBeenCalled()
 })
