@@ -134,6 +134,7 @@ export class StreamFeatures implements StreamPorts {
     this.copies?.feed.close()
     features?.fillLeases.endClientLeases(this)
     features?.locks.onClientDisconnected(this)
+    features?.sites.onClientDisconnected(this)
   }
 
   get #features(): Features {

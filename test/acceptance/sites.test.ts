@@ -25,7 +25,12 @@ async function startSite(name: string, firstPort: number): Promise<typeof eu> {
 }
 
 async function startSynchronizers(): Promise<void> {
-  sync = await synchronizer(eu.cache)
+  const merging = await synchronizer(eu.cache)
+  // Every synchronizer of `eu` merges, because a conflict can still reach one that has just been closed.
+  merging.on('conflict', (key, versions) =>
+    merging.resolveConflict(key, versions.flatMap(({ value }) => value).sort(), versions),
+  )
+  sync = merging
   synchronizers.push(sync, await synchronizer(us.cache), await synchronizer(jp.cache))
 }
 
@@ -93,11 +98,7 @@ describe('replication between sites', () => {
   it('all sites converge on the merged value when a conflict handler resolves concurrent writes', async () => {
     await stopSynchronizers()
     await Promise.all([eu.cache.set('cart', ['tea']), us.cache.set('cart', ['coffee'])])
-    sync = await synchronizer(eu.cache)
-    sync.on('conflict', (key, versions) =>
-      sync.resolveConflict(key, versions.flatMap(({ value }) => value).sort(), versions),
-    )
-    synchronizers.push(sync, await synchronizer(us.cache), await synchronizer(jp.cache))
+    await startSynchronizers()
     for (const { cache } of [eu, us]) await expect.poll(() => cache.get('cart')).toEqual(['coffee', 'tea'])
   })
 })

@@ -38,6 +38,8 @@ const RECORDS_MAX = 5000
 
 interface WaitingFeed {
   readonly link: Link
+  /** Identifies the client's stream. */
+  readonly client: object
   readonly access: CallerAccess
   readonly places: FeedPlace[]
   /** The parts of the answer, by stream. While the request waits, they hold places that advanced without changes. */
@@ -72,7 +74,7 @@ export class Feeds {
   }
 
   /** @throws CacheError when it is refused */
-  feed(link: Link, request: FeedRequest, access: CallerAccess, answer: Outcome): void {
+  feed(link: Link, request: FeedRequest, client: object, access: CallerAccess, answer: Outcome): void {
     const { replicator, clock } = this.#ports
     if (request.site !== link.self.id)
       throw new CacheError(
@@ -98,11 +100,18 @@ export class Feeds {
     this.#recordReceiverProgress(link, request)
     const untilMs = clock.monotonicMs() + Math.min(request.waitMs, WAIT_MS_MAX)
     const places = request.places.map(({ place }) => place)
-    const feed = { link, access, places, parts: new Map(), answer, untilMs }
+    const feed = { link, client, access, places, parts: new Map(), answer, untilMs }
     if (this.#tryAnswerFeed(feed, false)) return
     answer.wait()
     this.#feeds.push(feed)
     this.#pollTimer.wake()
+  }
+
+  /** Ends the client's requests. An answer that nobody reads would take conflicts away from the next synchronizer. */
+  onClientDisconnected(client: object): void {
+    const ended = this.#feeds.filter((feed) => feed.client === client)
+    this.#feeds = this.#feeds.filter((feed) => feed.client !== client)
+    for (const { answer } of ended) answer.fail(new CacheError('ABORTED', 'the client has disconnected'))
   }
 
   /** @throws CacheError OVERLOADED */

@@ -60,8 +60,12 @@ export class SiteRequests {
     this.#feeds = new Feeds(ports, ports.scheduler)
   }
 
+  onClientDisconnected(stream: object): void {
+    this.#feeds.onClientDisconnected(stream)
+  }
+
   /** @throws CacheError when it is refused */
-  execute({ op, body, requestId, sink, timeoutMs, access }: OperationContext): void {
+  execute({ op, body, requestId, sink, stream, timeoutMs, access }: OperationContext): void {
     const { replicator, clock } = this.#ports
     const answer = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     answer.applied = false
@@ -80,7 +84,8 @@ export class SiteRequests {
     const link = this.#ports.links.require(op.regionId)
     // The request is copied, because an import outlasts the frame.
     const request = new Uint8Array(body.subarray(op.valueStart, op.valueEnd))
-    if (op.opcode === Opcode.feed) this.#feeds.feed(link, decode(FEED_REQUEST, request), access, answer)
+    if (op.opcode === Opcode.feed)
+      this.#feeds.feed(link, decode(FEED_REQUEST, request), stream, access, answer)
     else if (op.opcode === Opcode.import)
       this.#import(link, decode(IMPORT_REQUEST, request), op.roles, answer, request.length)
     else {

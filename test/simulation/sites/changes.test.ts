@@ -148,6 +148,28 @@ describe('replication between two sites', () => {
     expect(await us.from(eu)).toMatchObject({ conflicts: 2 })
   })
 
+  // The delays cover the phases of the closed synchronizer's last request, which waits at the node.
+  test.each([0, 80, 160, 240].flatMap((ms) => [['synchronizer', ms] as const, ['client', ms] as const]))(
+    'a conflict that follows the close of a %s is reported once (after %i ms)',
+    async (closed, delayMs) => {
+      const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'])
+      const raised: string[] = []
+      eu.sync.on('conflict', (key) => raised.push(key))
+      eu.cut.add('us')
+      await run(eu.cache.set('a', 'eu'))
+      await eu.cluster.time.advance(500 + delayMs)
+      await run(closed === 'client' ? eu.cache.close() : eu.sync.close())
+      await run(us.cache.set('a', 'us'))
+      await settle()
+      cut(false)
+      const bus = direct({ us: us.cache })
+      const next = await run(synchronizer(await eu.cluster.connect(), { bus }))
+      next.on('conflict', (key) => raised.push(key))
+      await eu.cluster.time.advance(4000)
+      expect(raised).toEqual(['a'])
+    },
+  )
+
   test('a large value is replicated as a delete, unless syncAcrossRegions sends it explicitly', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { client: { compression: false } })
     const large = Buffer.alloc(500_000, 'ringcache')
