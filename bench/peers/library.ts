@@ -6,7 +6,7 @@
  */
 
 import { execFile } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
@@ -31,17 +31,24 @@ export function loadLibrary<T>(name: string): T {
 }
 
 /**
- * Installs the client libraries with `npm ci`.
+ * Installs the client libraries with `npm ci`. They appear all at once, because another process may be importing one.
  * @returns undefined on success, or a one-line reason for the failure
  */
 export async function installLibraries(): Promise<string | undefined> {
+  const staging = mkdtempSync(`${folder}.install-`)
   try {
-    await promisify(execFile)('npm', ['ci', '--prefix', folder, '--no-audit', '--no-fund'], {
+    for (const name of ['package.json', 'package-lock.json'])
+      copyFileSync(folder + name, `${staging}/${name}`)
+    await promisify(execFile)('npm', ['ci', '--prefix', staging, '--no-audit', '--no-fund'], {
       timeout: 180_000,
     })
+    rmSync(`${folder}node_modules`, { recursive: true, force: true })
+    renameSync(`${staging}/node_modules`, `${folder}node_modules`)
     return undefined
   } catch (error) {
     const text = error instanceof Error ? error.message : String(error)
     return text.split('\n').find((line) => line.includes('npm error')) ?? text.split('\n')[0] ?? text
+  } finally {
+    rmSync(staging, { recursive: true })
   }
 }
