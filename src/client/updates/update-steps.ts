@@ -3,7 +3,7 @@
  * and one place in the order of the calls on their key.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { Flag, Keeps, Opcode, ReadCode, UPDATE_VERSION, writeUpdate } from '../../wire/operations.ts'
@@ -163,7 +163,7 @@ export class UpdateSteps {
   #tooBusy(cause?: CacheError): CacheError {
     return new CacheError(
       'TIMEOUT',
-      `other writes kept changing the key, and the update has lost ${this.#conflictCount} times: raise timeout, spread the value over several keys, or change the key only with update`,
+      `other writes kept changing the key ${quoteKey(this.#key)}, and the update has lost ${this.#conflictCount} times: raise timeout, spread the value over several keys, or change the key only with update`,
       { cause },
     )
   }

@@ -8,7 +8,7 @@
 
 import { busyKeys, type Call, roundTripMs, type Workload } from './workload.ts'
 
-export type BottleneckName = 'lock' | 'write-through' | 'large values' | 'optimistic retries'
+export type BottleneckName = 'lock' | 'write-through' | 'large values' | 'updates' | 'optimistic retries'
 
 export interface Bottleneck {
   readonly name: BottleneckName
@@ -59,7 +59,16 @@ const BOTTLENECKS: readonly Bottleneck[] = [
     takesTurn: (call, workload) =>
       (call.effect === 'store' && workload.valueBytes > LARGE_VALUE_BYTES) ||
       returnsLargeValue(call, workload),
-    turnMs: (workload, call) => (returnsLargeValue(call, workload) ? 3 : 1) * roundTripMs(workload),
+    turnMs: (workload, call) =>
+      (returnsLargeValue(call, workload) ? 3 : isUpdate(call) ? 2 : 1) * roundTripMs(workload),
+    delaysOthers: true,
+  },
+  {
+    name: 'updates',
+    // Updates share their read and their write only if no other call on the key comes between them (R172).
+    takesTurn: (call, { calls }) => isUpdate(call) && calls.some((other) => !isUpdate(other.call)),
+    // An update that loses against another client also asks for a turn, and then reads and writes again.
+    turnMs: (workload) => (workload.clients > 1 ? 5 : 2) * roundTripMs(workload),
     delaysOthers: true,
   },
   {
@@ -116,6 +125,10 @@ export class Admission {
 
 function longestTurnMs({ turnMs }: Bottleneck, workload: Workload): number {
   return Math.max(...workload.calls.map(({ call }) => turnMs(workload, call)))
+}
+
+function isUpdate({ name }: Call): boolean {
+  return name.startsWith('update')
 }
 
 function returnsLargeValue({ name, keyType }: Call, workload: Workload): boolean {

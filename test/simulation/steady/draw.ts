@@ -59,6 +59,7 @@ const OVERLOADS: Readonly<Record<BottleneckName, CallPredicate>> = {
   lock: ({ call }) => call.locks === true,
   'write-through': stores,
   'large values': stores,
+  updates: ({ method }) => method === 'update',
   'optimistic retries': ({ call }) => call.isOptimistic === true,
 }
 

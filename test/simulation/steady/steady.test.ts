@@ -54,6 +54,19 @@ describe('a healthy cluster under steady traffic', () => {
     },
   )
 
+  it('a timeout error names the overloaded key when updates alternate with reads', async () => {
+    const { violations, errors } = await runWorkload(1, {
+      ...quietWorkload(['update', 'get']),
+      callsPerRoundTrip: 4,
+      clientPingMs: 40,
+      peerPingMs: 40,
+      isEven: false,
+      isOverloaded: true,
+    })
+    expect(violations).toEqual([])
+    expect(errors.get('calls refused under overload')).toBeGreaterThan(0)
+  })
+
   it('behaves identically in two runs of the same seed', async () => {
     const workload = { ...quietWorkload(['getOrSet', 'set', 'reencrypt']), clients: 2, isEven: false }
     const { traceHash } = await runWorkload(7, workload)
@@ -90,7 +103,7 @@ describe('the workload generator', () => {
       .filter((workload) => workload.isOverloaded === isOverloaded)
       .flatMap(bottlenecksOf)
     expect(new Set(reached.map(({ name }) => name))).toEqual(
-      new Set(['lock', 'write-through', 'large values', 'optimistic retries']),
+      new Set(['lock', 'write-through', 'large values', 'updates', 'optimistic retries']),
     )
   })
 })
