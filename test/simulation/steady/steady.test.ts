@@ -29,17 +29,22 @@ describe('a healthy cluster under steady traffic', () => {
     },
   )
 
-  it.each(['getAndDelete', 'getAndTouch'] as const)(
-    'a timeout error names the overloaded key when %s is called on a large value',
-    async (method) => {
+  it.each([
+    ['set', 'getAndDelete', { valueBytes: 70_000 }],
+    ['set', 'getAndTouch', { valueBytes: 70_000 }],
+    ['get', 'update', { callsPerRoundTrip: 4 }],
+    ['get', 'update', { callsPerRoundTrip: 4, clients: 3 }],
+  ] as const)(
+    'a timeout error names the overloaded key when %s alternates with %s (%o)',
+    async (first, second, load) => {
       const { violations, errors } = await runWorkload(1, {
-        ...quietWorkload(['set', method]),
-        valueBytes: 70_000,
+        ...quietWorkload([first, second]),
         callsPerRoundTrip: 2,
         clientPingMs: 40,
         peerPingMs: 40,
         isEven: false,
         isOverloaded: true,
+        ...load,
       })
       expect(violations).toEqual([])
       expect(errors.get('calls refused under overload')).toBeGreaterThan(0)
@@ -53,19 +58,6 @@ describe('a healthy cluster under steady traffic', () => {
       expect((await runWorkload(1, workload)).violations).toEqual([])
     },
   )
-
-  it('a timeout error names the overloaded key when updates alternate with reads', async () => {
-    const { violations, errors } = await runWorkload(1, {
-      ...quietWorkload(['update', 'get']),
-      callsPerRoundTrip: 4,
-      clientPingMs: 40,
-      peerPingMs: 40,
-      isEven: false,
-      isOverloaded: true,
-    })
-    expect(violations).toEqual([])
-    expect(errors.get('calls refused under overload')).toBeGreaterThan(0)
-  })
 
   it('behaves identically in two runs of the same seed', async () => {
     const workload = { ...quietWorkload(['getOrSet', 'set', 'reencrypt']), clients: 2, isEven: false }
