@@ -190,9 +190,9 @@ export class ByteWriter {
   }
 
   #anyVarint(value: number): void {
-    this.reserve(8)
-    const { bytes } = this
     let at = this.length
+    if (at + 8 > this.bytes.length) this.#grow(at + 8)
+    const { bytes } = this
     let rest = value
     for (; rest >= 0x8000_0000; rest = Math.floor(rest / 128)) bytes[at++] = (rest % 128) | 0x80
     for (; rest >= 0x80; rest >>>= 7) bytes[at++] = (rest & 0x7f) | 0x80

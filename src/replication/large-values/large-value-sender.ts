@@ -181,7 +181,9 @@ export class LargeValueSender {
     const stage = this.#stages.get(stageId)
     if (stage === undefined) return
     this.#stages.delete(stageId)
-    this.#finishWait(stage, new CacheError('ABORTED', 'the write was abandoned'))
+    // Every large value ends here on each of its replicas, and an error is expensive to create.
+    if (stage.pendingWrite !== undefined)
+      this.#finishWait(stage, new CacheError('ABORTED', 'the write was abandoned'))
     // Even the value of a logged write is recalled, because a lagging peer may hold it and never receive the record.
     this.#recall(stage, () => false)
     stage.value.release()
