@@ -13,6 +13,8 @@
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
+ * - Streams that share a TCP connection each count as a connection. A stream that waits behind the others is not
+ *   stalled: from Node.js 24 on, node:http2 sends nothing of a stream while an older one has data.
  */
 
 import { CacheError } from '../errors.ts'
@@ -63,6 +65,8 @@ export class ConnectionShare {
   bytes = 0
   /** For how long it has waited for its peer. Checks add to this time, so that a stall of this node does not count. */
   stalledMs = 0
+  /** The time of the checks at which it began to hold bytes, or last made progress. */
+  movedAtMs = 0
 
   constructor(budget: ConnectionBudget, address: string) {
     this.budget = budget
@@ -81,11 +85,10 @@ export class ConnectionShare {
     this.update()
   }
 
-  /** Counts the bytes again. Fewer bytes than before count as progress. */
+  /** Counts the bytes again. */
   update(): void {
     let bytes = 0
     for (const { heldBytes } of this.holders) bytes += heldBytes
-    if (bytes < this.bytes) this.stalledMs = 0
     this.budget.record(this, bytes)
   }
 
@@ -115,6 +118,10 @@ export class ConnectionBudget {
   #overtaking: ConnectionShare | undefined
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
+  /** The time that the checks have covered. */
+  #checkedMs = 0
+  /** For each address, the longest wait of a stream that has ended with progress since the last check. */
+  readonly #endedWaitsMs = new Map<string, number>()
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -169,6 +176,9 @@ export class ConnectionBudget {
 
   /** Only `ConnectionShare` calls this method and the next. */
   record(share: ConnectionShare, bytes: number): void {
+    // Fewer bytes than before count as progress.
+    if (bytes < share.bytes && share.movedAtMs < this.#checkedMs) this.#endWait(share)
+    if (share.bytes === 0) share.movedAtMs = this.#checkedMs
     const change = bytes === share.bytes ? 0 : countedBytes(bytes) - countedBytes(share.bytes)
     share.bytes = bytes
     if (share.holders.length === 0) this.#forget(share)
@@ -210,6 +220,13 @@ export class ConnectionBudget {
     let aheadBytes = 0
     for (const { bytes } of this.#large) if (bytes > share.bytes) aheadBytes += bytes
     return aheadBytes
+  }
+
+  #endWait(share: ConnectionShare): void {
+    const waitMs = this.#checkedMs - share.movedAtMs
+    this.#endedWaitsMs.set(share.address, Math.max(waitMs, this.#endedWaitsMs.get(share.address) ?? 0))
+    share.movedAtMs = this.#checkedMs
+    share.stalledMs = 0
   }
 
   #forget(share: ConnectionShare): void {
@@ -269,10 +286,14 @@ export class ConnectionBudget {
     for (const share of this.#large) {
       share.update()
       const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
-      share.stalledMs = awaitsPeer ? share.stalledMs + CHECK_MS : 0
+      // A stream gets no closer to a stall while its TCP connection is busy with others for half of the time.
+      const excusedMs = 2 * (this.#endedWaitsMs.get(share.address) ?? 0)
+      share.stalledMs = awaitsPeer ? Math.max(0, share.stalledMs + CHECK_MS - excusedMs) : 0
       if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
+    this.#endedWaitsMs.clear()
+    this.#checkedMs += CHECK_MS
     if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
       this.#letNewestOvertake()
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
@@ -286,6 +307,8 @@ export class ConnectionBudget {
       `the node is short of memory, and this connection has held ${share.bytes} bytes of it for ${STALL_MS} ms without sending or reading: look for a paused client or a slow link`,
     )
     this.#ports.onCancelled(share.address, error)
+    // The bytes that are dropped now are no progress.
+    share.movedAtMs = this.#checkedMs
     for (const holder of [...share.holders]) holder.cancel?.(error)
     share.update()
   }

@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { codeOf } from '../../harness/dist.ts'
 import { atOnce } from '../operations/operation.ts'
-import type { CrowdSetting } from './crowd.ts'
+import { type CrowdSetting, isPlain } from './crowd.ts'
 import { clientsOf, plainCallersOf } from './members.ts'
 
 const JOINING_MAX = 10
@@ -27,7 +27,10 @@ process.on('disconnect', () => process.exit())
 if (!process.connected) process.exit()
 let eventCount = 0
 const onEvent = (): void => void eventCount++
-const join = crowd.path === 'plain' ? plainCallersOf(crowd, onEvent) : await clientsOf(crowd, onEvent)
+let endedCount = 0
+const join = isPlain(crowd.path)
+  ? plainCallersOf(crowd, onEvent, () => endedCount++)
+  : await clientsOf(crowd, onEvent)
 const works: (() => Promise<unknown>)[] = []
 while (works.length < crowd.count)
   works.push(
@@ -47,4 +50,4 @@ const codes = results.flatMap((result) =>
     ? []
     : (result.reason.metadata?.get('ringcache-code')[0] ?? codeOf(result.reason)),
 )
-process.send?.({ codes, eventCount })
+process.send?.({ codes, eventCount, endedCount })

@@ -6,8 +6,11 @@ import { MB } from '../values.ts'
 
 const ACTIVITIES = ['read', 'write', 'scan', 'watch', 'one-channel', 'channels', 'near-caches'] as const
 const PACES = ['fast', 'slow', 'paused'] as const
-/** `http2` is the path of clients behind a gRPC proxy, and `plain` are the calls for other languages. */
-const PATHS = ['direct', 'relayed', 'http2', 'plain'] as const
+/**
+ * `http2` is the path of clients behind a gRPC proxy, and `plain` are the calls for other languages. `multiplexed` are
+ * plain calls that all share one connection.
+ */
+const PATHS = ['direct', 'relayed', 'http2', 'plain', 'multiplexed'] as const
 
 export interface Crowd {
   readonly activity: (typeof ACTIVITIES)[number]
@@ -39,13 +42,14 @@ const COUNT_MAX = 1000
 export function drawCrowds(seed: number, limitBytes: number, hasTls: boolean): Crowd[] {
   const random = new SeededRandom(seed ^ 0x5eed)
   const pick = <T>(choices: readonly T[]): T => choices[integerBetween(random, 0, choices.length - 1)] as T
-  return Array.from({ length: CROWDS_PER_SEED }, (_, at) => {
+  const crowds = Array.from({ length: CROWDS_PER_SEED }, (_, at): Crowd => {
     // Consecutive seeds go through all activities.
     const activity = ACTIVITIES[(CROWDS_PER_SEED * seed + at) % ACTIVITIES.length] as Crowd['activity']
-    const path = pick([...PATHS, 'direct'] as const)
+    const path = pick(['direct', 'relayed', 'http2', 'plain', 'direct'] as const)
     const count = Math.min(pick([100, 300, COUNT_MAX, COUNT_MAX]), countMax(path, limitBytes, hasTls))
     return { activity, pace: pick(PACES), path, count, valueBytes: pick(sizesOf(activity)) }
   })
+  return crowds.flatMap((one) => (one.path === 'plain' ? [one, { ...one, path: 'multiplexed' }] : [one]))
 }
 
 /** Replaced values are not large, because docs/reference/limits.md lists that case as costing more entries. */
@@ -60,8 +64,12 @@ function sizesOf(activity: Crowd['activity']): number[] {
  * client counts for more if it is relayed, or if its connection has the buffers of TLS, node:http2 or grpc-js.
  */
 function countMax(path: Crowd['path'], limitBytes: number, hasTls: boolean): number {
-  const weight = { direct: 1, relayed: 3, http2: 4, plain: 4 }[path] * (hasTls ? 2 : 1)
+  const weight = { direct: 1, relayed: 3, http2: 4, plain: 4, multiplexed: 4 }[path] * (hasTls ? 2 : 1)
   return Math.floor(Math.min(COUNT_MAX, limitBytes / MB / weight))
+}
+
+export function isPlain(path: Crowd['path']): boolean {
+  return path === 'plain' || path === 'multiplexed'
 }
 
 export function describeCrowd({ activity, pace, path, count, valueBytes }: Crowd): string {
@@ -91,7 +99,7 @@ export function keysOf({ activity, pace, path, count, valueBytes }: Crowd): stri
   const receivedBytes =
     pace === 'paused' && activity !== 'watch' ? RECEIVED_BYTES : Math.min(RECEIVED_BYTES, (500 * MB) / count)
   // A process receives only about 10,000 replies of plain gRPC in a second.
-  const receivedValues = path === 'plain' ? 50_000 : 500_000
+  const receivedValues = isPlain(path) ? 50_000 : 500_000
   const [bytes, values] =
     activity === 'write' ? [Math.min(MB, (150 * MB) / count), 100_000] : [receivedBytes, receivedValues]
   const length = Math.ceil(Math.min(bytes / valueBytes, values / count))

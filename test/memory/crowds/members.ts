@@ -1,4 +1,4 @@
-/** The members of a crowd: ringcache's own clients, and callers of plain gRPC. Each has a connection of its own. */
+/** The members of a crowd: ringcache's own clients, and callers of plain gRPC. */
 
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -59,13 +59,16 @@ export async function clientsOf(crowd: CrowdSetting, onEvent: () => void): Promi
   }
 }
 
-export function plainCallersOf(crowd: CrowdSetting, onEvent: () => void): Join {
+/** @param onEnd called if the node ends a stream */
+export function plainCallersOf(crowd: CrowdSetting, onEvent: () => void, onEnd: () => void): Join {
   const { activity } = crowd
   // A caller makes one call at a time, so it takes fewer keys than a client.
   const keys = keysOf(crowd).slice(0, 10)
   const value = { data: randomBytes(crowd.valueBytes) }
+  const open = () => openStub(crowd.build, crowd.target, crowd.ca)
+  const shared = crowd.path === 'multiplexed' ? open() : undefined
   return async (index) => {
-    const stub = openStub(crowd.build, crowd.target, crowd.ca)
+    const stub = shared ?? open()
     const call = (method: string, request: object): Promise<unknown> =>
       promisify(stub[method]).call(stub, request, { deadline: Date.now() + 2 * PATIENT.timeout })
     await call('Has', { key: 'none' })
@@ -82,7 +85,7 @@ export function plainCallersOf(crowd: CrowdSetting, onEvent: () => void): Join {
         ? stub.Watch({ region: REGION, pattern: '{crowd}:*' })
         : stub.Subscribe({ channel: channelOf(crowd, index) })
     await once(stream, 'data')
-    stream.on('data', onEvent).on('error', onEvent)
+    stream.on('data', onEvent).on('error', onEnd)
     return NO_WORK
   }
 }

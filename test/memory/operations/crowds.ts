@@ -45,7 +45,7 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   const before = await cache.stats()
 
   phase(describeCrowd(crowd))
-  const ended = nextMessage<{ codes: string[]; eventCount: number }>(members)
+  const ended = nextMessage<{ codes: string[]; eventCount: number; endedCount: number }>(members)
   members.send('begin')
   const feed = async (): Promise<void> => {
     if (crowd.activity === 'watch' || crowd.activity === 'near-caches')
@@ -53,7 +53,11 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
     if (crowd.activity === 'one-channel' || crowd.activity === 'channels') await publish(crowd, value, scene)
     members.send('the source has ended')
   }
-  const [{ codes, eventCount }, waitMs] = await Promise.all([ended, standBy(ended, scene), feed()])
+  const [{ codes, eventCount, endedCount }, waitMs] = await Promise.all([
+    ended,
+    standBy(ended, scene),
+    feed(),
+  ])
   await sleep(SETTLE_MS)
   const evictedShare = 1 - (await cache.stats()).bytes / before.bytes
   const evicted = `${Math.round(100 * evictedShare)} % of ${Math.round(before.bytes / MB)} MB`
@@ -63,8 +67,10 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   if (evictedShare > EVICTED_SHARE_MAX + EVICTED_EXTRA_BYTES / before.bytes)
     scene.fail(`the crowd has evicted ${evicted}`)
   // A node may disconnect the members that hold its memory without progress.
-  if (crowd.pace !== 'paused')
+  if (crowd.pace !== 'paused') {
+    if (endedCount > 0) scene.fail(`the node has ended ${endedCount} streams whose caller was reading`)
     for (const code of codes) refusals.count(Object.assign(new Error(code), { code }))
+  }
   await source.region(REGION).mdelete(keysOf(crowd))
 }
 

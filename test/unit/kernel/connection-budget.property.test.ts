@@ -7,6 +7,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
 const KIB = 1024
+let nextPort = 1
 
 interface Kind {
   readonly count: number
@@ -17,7 +18,7 @@ interface Kind {
 }
 
 function connect(kind: Kind, budget: ConnectionBudget, time: VirtualTime, onGrown: () => void) {
-  const share = budget.open('client')
+  const share = budget.open(`client:${nextPort++}`)
   const steps = [...kind.stepsKib]
   const close = (end: string): void => {
     connection.end = end
@@ -139,4 +140,50 @@ it('a connection whose own writes wait is not exempt from the floor', async () =
   await time.advance(STALL_MS)
   expect(share.mayGrow()).toBe(false)
   budget.close()
+})
+
+/**
+ * Lets one stream send a reply every `everyMs`, beside streams whose replies never leave.
+ * @param takesMs how long each reply waits for the connection
+ * @returns how many of the other streams are cancelled
+ */
+async function cancelledBeside(
+  address: string,
+  kib: number,
+  everyMs: number,
+  takesMs: number,
+): Promise<number> {
+  const time = new VirtualTime()
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+  const open = (at: string) => {
+    const share = budget.open(at)
+    const stream = { heldBytes: 0, awaitsPeer: true, proceed() {}, cancel: () => share.remove(stream) }
+    share.add(stream)
+    return (bytes: number): void => {
+      stream.heldBytes = bytes
+      share.update()
+    }
+  }
+  for (let count = 0; count < 20; count++) open('client:1')(1024 * KIB)
+  const hold = open(address)
+  for (let ms = 0; ms < 5 * STALL_MS; ms += everyMs) {
+    hold(kib * KIB)
+    await time.advance(takesMs)
+    hold(0)
+    if (takesMs < everyMs) await time.advance(everyMs - takesMs)
+  }
+  budget.close()
+  return 21 - budget.connectionCount
+}
+
+it.for([1, 20, 1000])(
+  'streams may wait behind replies of %i KiB that keep their connection busy',
+  async (kib) => {
+    for (const ms of [7, 130, 400, 1500]) expect(await cancelledBeside('client:1', kib, ms, ms)).toBe(0)
+  },
+)
+
+it('paused streams are cancelled if their connection has room to spare, or if only another one is busy', async () => {
+  expect(await cancelledBeside('client:1', 20, 7, 2)).toBe(13)
+  expect(await cancelledBeside('client:2', 20, 7, 7)).toBe(13)
 })
