@@ -6,7 +6,7 @@
  */
 
 import { execFile } from 'node:child_process'
-import { copyFileSync, existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
@@ -35,8 +35,9 @@ export function loadLibrary<T>(name: string): T {
  * @returns undefined on success, or a one-line reason for the failure
  */
 export async function installLibraries(): Promise<string | undefined> {
-  const staging = mkdtempSync(`${folder}.install-`)
+  const staging = `${folder}.install-${process.pid}`
   try {
+    mkdirSync(staging, { recursive: true })
     for (const name of ['package.json', 'package-lock.json'])
       copyFileSync(folder + name, `${staging}/${name}`)
     await promisify(execFile)('npm', ['ci', '--prefix', staging, '--no-audit', '--no-fund'], {
@@ -49,6 +50,6 @@ export async function installLibraries(): Promise<string | undefined> {
     const text = error instanceof Error ? error.message : String(error)
     return text.split('\n').find((line) => line.includes('npm error')) ?? text.split('\n')[0] ?? text
   } finally {
-    rmSync(staging, { recursive: true })
+    rmSync(staging, { recursive: true, force: true })
   }
 }
