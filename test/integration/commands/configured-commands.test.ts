@@ -182,7 +182,7 @@ it.each(['', ' '])('variables with the value "%s" count as unset', async (blank)
 })
 
 it('a command asks DNS for no TXT record, since that query would keep the process alive', async () => {
-  const resolveTxt = vi.spyOn(dns.Resolver.prototype, 'resolveTxt').mockResolvedValue([])
+  const resolveTxt = vi.spyOn(dns, 'resolveTxt').mockResolvedValue([])
   await using admin = await connectAdmin({
     ...PATIENT,
     nodes: [`localhost:${PORT}`],
