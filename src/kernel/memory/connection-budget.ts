@@ -10,16 +10,16 @@
  * - Small writes of many connections can keep that floor occupied, so the waiting connections take turns in being
  *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
  *   while the connection's own writes fit into its allowance.
- * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
- *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
+ * - Waiting connections continue in the order of their size, then of what their TCP connection holds (sibling-streams.ts),
+ *   and then of their arrival. Only while slow connections hold the budget, and all hold less than twice FLOOR_BYTES,
+ *   does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
- * - Streams that share a TCP connection each count as a connection. A stream that waits behind the others is not
- *   stalled: from Node.js 24 on, node:http2 sends nothing of a stream while an older one has data.
  */
 
 import { CacheError } from '../errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 import type { MemoryAccount } from './memory-account.ts'
+import { type Sibling, SiblingStreams } from './sibling-streams.ts'
 
 /** A part of a connection that holds bytes, such as a stream or a queue of requests. */
 export interface Holder {
@@ -57,7 +57,7 @@ const CHECK_MS = 100
 const WAKES_PER_TURN = 64
 
 /** One connection's part of the budget. */
-export class ConnectionShare {
+export class ConnectionShare implements Sibling {
   readonly budget: ConnectionBudget
   readonly address: string
   readonly holders: Holder[] = []
@@ -67,6 +67,9 @@ export class ConnectionShare {
   stalledMs = 0
   /** The time of the checks at which it began to hold bytes, or last made progress. */
   movedAtMs = 0
+  siblingBytes = 0
+  isAlone = true
+  isConnectionFull: (() => boolean) | undefined
 
   constructor(budget: ConnectionBudget, address: string) {
     this.budget = budget
@@ -120,8 +123,7 @@ export class ConnectionBudget {
   #exempt: ConnectionShare | undefined
   /** The time that the checks have covered. */
   #checkedMs = 0
-  /** For each address, the longest wait of a stream that has ended with progress since the last check. */
-  readonly #endedWaitsMs = new Map<string, number>()
+  readonly #siblings = new SiblingStreams()
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -223,8 +225,7 @@ export class ConnectionBudget {
   }
 
   #endWait(share: ConnectionShare): void {
-    const waitMs = this.#checkedMs - share.movedAtMs
-    this.#endedWaitsMs.set(share.address, Math.max(waitMs, this.#endedWaitsMs.get(share.address) ?? 0))
+    this.#siblings.noteEndedWait(share, this.#checkedMs - share.movedAtMs)
     share.movedAtMs = this.#checkedMs
     share.stalledMs = 0
   }
@@ -255,8 +256,7 @@ export class ConnectionBudget {
   #wake(): void {
     for (let left = Math.min(WAKES_PER_TURN, this.#waiting.size); left > 0; left--) {
       let next: ConnectionShare | undefined
-      for (const share of this.#waiting)
-        if (next === undefined || countedBytes(share.bytes) > countedBytes(next.bytes)) next = share
+      for (const share of this.#waiting) if (next === undefined || goesBefore(share, next)) next = share
       if (next === undefined || !this.#hasRoomFor(next)) return
       this.#proceed(next)
     }
@@ -273,9 +273,11 @@ export class ConnectionBudget {
   /**
    * Lets the newest waiting connection go first. The queue of a paused crowd moves only as its members are cancelled, and
    * a client that has asked since then is probably not part of it.
+   * @param isStalled false if the crowd is only slow, in which case its own streams never overtake
    */
-  #letNewestOvertake(): void {
-    this.#overtaking = [...this.#waiting].at(-1)
+  #letNewestOvertake(isStalled: boolean): void {
+    const waiting = [...this.#waiting]
+    this.#overtaking = waiting.findLast(({ isAlone }) => isAlone) ?? (isStalled ? waiting.at(-1) : undefined)
     if (this.#overtaking !== undefined) this.#proceed(this.#overtaking)
     this.#overtaking = undefined
   }
@@ -283,19 +285,21 @@ export class ConnectionBudget {
   /** @returns whether further checks are needed */
   #checkProgress(): boolean {
     let stalledBytes = 0
+    let slowBytes = 0
     for (const share of this.#large) {
       share.update()
       const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
-      // A stream gets no closer to a stall while its TCP connection is busy with others for half of the time.
-      const excusedMs = 2 * (this.#endedWaitsMs.get(share.address) ?? 0)
-      share.stalledMs = awaitsPeer ? Math.max(0, share.stalledMs + CHECK_MS - excusedMs) : 0
+      share.stalledMs = awaitsPeer
+        ? Math.max(0, share.stalledMs + CHECK_MS - this.#siblings.excusedMs(share))
+        : 0
       if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
+      if (awaitsPeer && share.movedAtMs < this.#checkedMs) slowBytes += share.bytes
     }
-    this.#endedWaitsMs.clear()
     this.#checkedMs += CHECK_MS
-    if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
-      this.#letNewestOvertake()
+    this.#siblings.endCheck(new Set([...this.#large, ...this.#waiting]))
+    if (slowBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
+      this.#letNewestOvertake(stalledBytes >= FLOOR_BYTES / 2)
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
     return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
@@ -312,6 +316,11 @@ export class ConnectionBudget {
     for (const holder of [...share.holders]) holder.cancel?.(error)
     share.update()
   }
+}
+
+function goesBefore(one: ConnectionShare, other: ConnectionShare): boolean {
+  const moreBytes = countedBytes(one.bytes) - countedBytes(other.bytes)
+  return moreBytes === 0 ? one.siblingBytes < other.siblingBytes : moreBytes > 0
 }
 
 function mayBeExempt({ holders }: ConnectionShare): boolean {

@@ -75,7 +75,9 @@ export class OpenStreams {
       if ('change' in reply) setRecentChanges(recentChanges + 1)
       call.send(reply, onSent)
     }
-    const outbox = new Outbox(send, this.#ports.connections.open(caller.address), (error) => {
+    const share = this.#ports.connections.open(caller.address)
+    share.isConnectionFull = call.isConnectionFull
+    const outbox = new Outbox(send, share, (error) => {
       controller.abort(error)
       call.reset()
     })

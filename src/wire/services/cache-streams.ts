@@ -47,6 +47,8 @@ export interface StreamContext extends CallContext {
    * called.
    */
   send(reply: SubscribeReply | WatchReply, sent: () => void): void
+  /** Returns whether the connection can take no more bytes of any of its calls. */
+  isConnectionFull(): boolean
   /** Ends the call at once, and drops the reply that waits for the client. */
   reset(): void
 }

@@ -152,11 +152,13 @@ async function cancelledBeside(
   kib: number,
   everyMs: number,
   takesMs: number,
+  isFull = true,
 ): Promise<number> {
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
   const open = (at: string) => {
     const share = budget.open(at)
+    share.isConnectionFull = () => isFull
     const stream = { heldBytes: 0, awaitsPeer: true, proceed() {}, cancel: () => share.remove(stream) }
     share.add(stream)
     return (bytes: number): void => {
@@ -185,5 +187,57 @@ it.for([1, 20, 1000])(
 
 it('paused streams are cancelled if their connection has room to spare, or if only another one is busy', async () => {
   expect(await cancelledBeside('client:1', 20, 7, 2)).toBe(13)
+  expect(await cancelledBeside('client:1', 20, 400, 400, false)).toBe(13)
   expect(await cancelledBeside('client:2', 20, 7, 7)).toBe(13)
+})
+
+/** Opens streams that always have another reply. Their connection takes one reply every `everyMs`. */
+function multiplex(budget: ConnectionBudget, time: VirtualTime, address: string, everyMs: number): void {
+  const sending: (() => void)[] = []
+  for (let count = 0; count < 200; count++) {
+    const share = budget.open(address)
+    share.isConnectionFull = () => true
+    const stream = {
+      heldBytes: 0,
+      awaitsPeer: true,
+      cancel: () => expect.fail('a stream was cancelled'),
+      proceed(): void {
+        stream.heldBytes = 0
+        if (!share.mayGrow()) return
+        stream.heldBytes = 60 * KIB
+        share.update()
+        sending.push(stream.proceed)
+      },
+    }
+    share.add(stream)
+    stream.proceed()
+  }
+  const takeReply = (): void => {
+    sending.shift()?.()
+    time.after(everyMs, takeReply)
+  }
+  takeReply()
+}
+
+it('a client does not queue behind the many streams of slow connections', async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(fc.constantFrom(5, 40, 300, 900), { minLength: 1, maxLength: 3 }),
+      async (paces) => {
+        const time = new VirtualTime()
+        const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+        for (const [at, everyMs] of paces.entries()) multiplex(budget, time, `streams:${at}`, everyMs)
+        await time.advance(STALL_MS)
+        for (let call = 0; call < 10; call++) {
+          const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
+          client.proceed()
+          await time.advance(250)
+          expect(client.end).toBe('finished')
+          expect(budget.heldBytes).toBeLessThan(2 * FLOOR_BYTES + 200 * KIB)
+        }
+        budget.close()
+      },
+    ),
+    { numRuns: 10, examples: [[[900, 5, 5]]] },
+  )
 })

@@ -8,6 +8,7 @@ import type { AcceptedCarrier } from '../carrier.ts'
 import { Http2Carrier } from '../http2-carrier.ts'
 import { Status } from '../status.ts'
 import { tlsPortionBytes, tlsWriters } from '../tls-portions.ts'
+import { isConnectionFull } from './call-transfer.ts'
 import type { SharedWindows } from './shared-windows.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
@@ -52,9 +53,11 @@ export class AcceptedHttp2 extends Http2Carrier implements AcceptedCarrier {
     if (session !== undefined && !session.destroyed) this.#windows.widen(session, windowBytes)
   }
 
-  limitBy({ budget }: ConnectionShare): void {
+  limitBy(share: ConnectionShare): void {
+    const { budget } = share
     const { session } = this.#stream
     if (session === undefined || this.#stream.destroyed) return
+    share.isConnectionFull = () => isConnectionFull(this.#stream)
     this.#windows.count(session, 1, budget.windowBytesMax)
     this.#stream.once('close', () => this.#windows.count(session, -1, budget.windowBytesMax))
   }
