@@ -10,16 +10,17 @@
  * - Small writes of many connections can keep that floor occupied, so the waiting connections take turns in being
  *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
  *   while the connection's own writes fit into its allowance.
- * - Waiting connections continue in the order of their size, then of what their TCP connection holds (sibling-streams.ts),
- *   and then of their arrival. Only while slow connections hold the budget, and all hold less than twice FLOOR_BYTES,
- *   does the newest one overtake.
+ * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
+ *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
+ * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). Where they are many, they
+ *   can keep the floor occupied for long. Other connections then go first, and do not count up to FLOOR_BYTES of theirs.
  */
 
 import { CacheError } from '../errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 import type { MemoryAccount } from './memory-account.ts'
-import { type Sibling, SiblingStreams } from './sibling-streams.ts'
+import { type Http2Connection, markSiblings, type Sibling, takeExcusedMs } from './sibling-streams.ts'
 
 /** A part of a connection that holds bytes, such as a stream or a queue of requests. */
 export interface Holder {
@@ -65,11 +66,9 @@ export class ConnectionShare implements Sibling {
   bytes = 0
   /** For how long it has waited for its peer. Checks add to this time, so that a stall of this node does not count. */
   stalledMs = 0
-  /** The time of the checks at which it began to hold bytes, or last made progress. */
-  movedAtMs = 0
-  siblingBytes = 0
-  isAlone = true
-  isConnectionFull: (() => boolean) | undefined
+  connection: Http2Connection | undefined
+  sentBytesAtCheck = 0
+  isOneOfMany = false
 
   constructor(budget: ConnectionBudget, address: string) {
     this.budget = budget
@@ -88,10 +87,11 @@ export class ConnectionShare implements Sibling {
     this.update()
   }
 
-  /** Counts the bytes again. */
+  /** Counts the bytes again. Fewer bytes than before count as progress. */
   update(): void {
     let bytes = 0
     for (const { heldBytes } of this.holders) bytes += heldBytes
+    if (bytes < this.bytes) this.stalledMs = 0
     this.budget.record(this, bytes)
   }
 
@@ -121,9 +121,8 @@ export class ConnectionBudget {
   #overtaking: ConnectionShare | undefined
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
-  /** The time that the checks have covered. */
-  #checkedMs = 0
-  readonly #siblings = new SiblingStreams()
+  /** What the streams that are one of many held at the last check. */
+  #siblingBytes = 0
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -178,9 +177,6 @@ export class ConnectionBudget {
 
   /** Only `ConnectionShare` calls this method and the next. */
   record(share: ConnectionShare, bytes: number): void {
-    // Fewer bytes than before count as progress.
-    if (bytes < share.bytes && share.movedAtMs < this.#checkedMs) this.#endWait(share)
-    if (share.bytes === 0) share.movedAtMs = this.#checkedMs
     const change = bytes === share.bytes ? 0 : countedBytes(bytes) - countedBytes(share.bytes)
     share.bytes = bytes
     if (share.holders.length === 0) this.#forget(share)
@@ -213,7 +209,8 @@ export class ConnectionBudget {
   }
 
   #hasRoomFor(share: ConnectionShare): boolean {
-    if (this.heldBytes + this.#writeBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
+    const ignoredBytes = share.isOneOfMany ? 0 : Math.min(FLOOR_BYTES, this.#siblingBytes)
+    if (this.heldBytes + this.#writeBytes - ignoredBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
     const isExempt = share === this.#exempt && mayBeExempt(share)
     return this.#bytesAheadOf(share) + (isExempt ? 0 : this.#writeBytes) < FLOOR_BYTES
   }
@@ -222,12 +219,6 @@ export class ConnectionBudget {
     let aheadBytes = 0
     for (const { bytes } of this.#large) if (bytes > share.bytes) aheadBytes += bytes
     return aheadBytes
-  }
-
-  #endWait(share: ConnectionShare): void {
-    this.#siblings.noteEndedWait(share, this.#checkedMs - share.movedAtMs)
-    share.movedAtMs = this.#checkedMs
-    share.stalledMs = 0
   }
 
   #forget(share: ConnectionShare): void {
@@ -256,11 +247,16 @@ export class ConnectionBudget {
   #wake(): void {
     for (let left = Math.min(WAKES_PER_TURN, this.#waiting.size); left > 0; left--) {
       let next: ConnectionShare | undefined
-      for (const share of this.#waiting) if (next === undefined || goesBefore(share, next)) next = share
+      for (const share of this.#waiting) if (next === undefined || this.#goesBefore(share, next)) next = share
       if (next === undefined || !this.#hasRoomFor(next)) return
       this.#proceed(next)
     }
     this.#wakeSoon()
+  }
+
+  #goesBefore(one: ConnectionShare, other: ConnectionShare): boolean {
+    const moreBytes = countedBytes(one.bytes) - countedBytes(other.bytes)
+    return moreBytes === 0 ? this.#siblingBytes > 0 && other.isOneOfMany && !one.isOneOfMany : moreBytes > 0
   }
 
   #proceed(share: ConnectionShare): void {
@@ -273,11 +269,9 @@ export class ConnectionBudget {
   /**
    * Lets the newest waiting connection go first. The queue of a paused crowd moves only as its members are cancelled, and
    * a client that has asked since then is probably not part of it.
-   * @param isStalled false if the crowd is only slow, in which case its own streams never overtake
    */
-  #letNewestOvertake(isStalled: boolean): void {
-    const waiting = [...this.#waiting]
-    this.#overtaking = waiting.findLast(({ isAlone }) => isAlone) ?? (isStalled ? waiting.at(-1) : undefined)
+  #letNewestOvertake(): void {
+    this.#overtaking = [...this.#waiting].findLast(({ isOneOfMany }) => !isOneOfMany)
     if (this.#overtaking !== undefined) this.#proceed(this.#overtaking)
     this.#overtaking = undefined
   }
@@ -285,21 +279,16 @@ export class ConnectionBudget {
   /** @returns whether further checks are needed */
   #checkProgress(): boolean {
     let stalledBytes = 0
-    let slowBytes = 0
     for (const share of this.#large) {
       share.update()
       const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
-      share.stalledMs = awaitsPeer
-        ? Math.max(0, share.stalledMs + CHECK_MS - this.#siblings.excusedMs(share))
-        : 0
+      share.stalledMs = awaitsPeer ? Math.max(0, share.stalledMs + CHECK_MS - takeExcusedMs(share)) : 0
       if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
-      if (awaitsPeer && share.movedAtMs < this.#checkedMs) slowBytes += share.bytes
     }
-    this.#checkedMs += CHECK_MS
-    this.#siblings.endCheck(new Set([...this.#large, ...this.#waiting]))
-    if (slowBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
-      this.#letNewestOvertake(stalledBytes >= FLOOR_BYTES / 2)
+    if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
+      this.#letNewestOvertake()
+    this.#siblingBytes = markSiblings(new Set([...this.#large, ...this.#waiting]))
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
     return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
@@ -311,16 +300,9 @@ export class ConnectionBudget {
       `the node is short of memory, and this connection has held ${share.bytes} bytes of it for ${STALL_MS} ms without sending or reading: look for a paused client or a slow link`,
     )
     this.#ports.onCancelled(share.address, error)
-    // The bytes that are dropped now are no progress.
-    share.movedAtMs = this.#checkedMs
     for (const holder of [...share.holders]) holder.cancel?.(error)
     share.update()
   }
-}
-
-function goesBefore(one: ConnectionShare, other: ConnectionShare): boolean {
-  const moreBytes = countedBytes(one.bytes) - countedBytes(other.bytes)
-  return moreBytes === 0 ? one.siblingBytes < other.siblingBytes : moreBytes > 0
 }
 
 function mayBeExempt({ holders }: ConnectionShare): boolean {

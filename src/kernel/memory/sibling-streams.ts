@@ -1,48 +1,50 @@
 /**
- * Relates the gRPC streams that share one TCP connection, which the budget for connections counts separately.
+ * The rules of the budget for connections (connection-budget.ts) for gRPC streams that share one TCP connection.
  *
- * From Node.js 24 on, node:http2 sends nothing of a stream while an older one has data. A stream can therefore wait for
- * long although its caller keeps reading. It must not be cancelled for that, and other clients must not queue behind it.
+ * From Node.js 24 on, node:http2 sends nothing of a stream while an older one has data. It also puts all replies into
+ * one write, which ends late on a slow link. So a stream can wait for long although its caller keeps reading.
  */
+
+/** The TCP connection of a stream of node:http2. */
+export interface Http2Connection {
+  /** Returns whether its flow-control window or its socket can take no more bytes of any stream. */
+  isFull(): boolean
+  /** Returns how many bytes the kernel has taken. */
+  sentBytes(): number
+}
 
 export interface Sibling {
   /** The peer's address and port, which identify the TCP connection. */
   readonly address: string
   readonly bytes: number
-  /** For a stream of node:http2, returns whether its TCP connection can take no more bytes of any stream. */
-  isConnectionFull: (() => boolean) | undefined
-  /** What the other streams of its TCP connection held at the last check. */
-  siblingBytes: number
-  /** Whether no other stream of its TCP connection held or awaited bytes at the last check. */
-  isAlone: boolean
+  connection: Http2Connection | undefined
+  sentBytesAtCheck: number
+  /** Whether many streams of its TCP connection held or awaited bytes at the last check. */
+  isOneOfMany: boolean
 }
 
-export class SiblingStreams {
-  /** For each address, the longest wait that has ended with progress since the last check. */
-  readonly #endedWaitsMs = new Map<string, number>()
+const FEW_STREAMS_MAX = 8
+const BYTES_PER_MS_MIN = 512
 
-  noteEndedWait({ address }: Sibling, waitMs: number): void {
-    this.#endedWaitsMs.set(address, Math.max(waitMs, this.#endedWaitsMs.get(address) ?? 0))
-  }
+/** Returns how much of the stream's wait is explained by what its full connection has sent since the last check. */
+export function takeExcusedMs(stream: Sibling): number {
+  const { connection, sentBytesAtCheck } = stream
+  if (connection === undefined) return 0
+  stream.sentBytesAtCheck = connection.sentBytes()
+  return connection.isFull() ? Math.max(0, stream.sentBytesAtCheck - sentBytesAtCheck) / BYTES_PER_MS_MIN : 0
+}
 
-  /** A stream gets no closer to a stall while other streams keep its TCP connection full for half of the time. */
-  excusedMs(stream: Sibling): number {
-    const waitMs = this.#endedWaitsMs.get(stream.address)
-    return waitMs !== undefined && stream.isConnectionFull?.() === true ? 2 * waitMs : 0
+/**
+ * Sets `isOneOfMany` for all streams that hold more than their allowance, or wait for room.
+ * @returns the bytes of the streams for which it is true
+ */
+export function markSiblings(streams: ReadonlySet<Sibling>): number {
+  const counts = new Map<string, number>()
+  for (const { address } of streams) counts.set(address, 1 + (counts.get(address) ?? 0))
+  let bytes = 0
+  for (const stream of streams) {
+    stream.isOneOfMany = (counts.get(stream.address) ?? 0) > FEW_STREAMS_MAX
+    if (stream.isOneOfMany) bytes += stream.bytes
   }
-
-  /** @param streams all that hold more than their allowance, or wait for room */
-  endCheck(streams: ReadonlySet<Sibling>): void {
-    this.#endedWaitsMs.clear()
-    const sums = new Map<string, { count: number; bytes: number }>()
-    for (const { address, bytes } of streams) {
-      const sum = sums.get(address)
-      sums.set(address, { count: 1 + (sum?.count ?? 0), bytes: bytes + (sum?.bytes ?? 0) })
-    }
-    for (const stream of streams) {
-      const sum = sums.get(stream.address)
-      stream.isAlone = sum?.count === 1
-      stream.siblingBytes = (sum?.bytes ?? 0) - stream.bytes
-    }
-  }
+  return bytes
 }

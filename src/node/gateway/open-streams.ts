@@ -76,7 +76,7 @@ export class OpenStreams {
       call.send(reply, onSent)
     }
     const share = this.#ports.connections.open(caller.address)
-    share.isConnectionFull = call.isConnectionFull
+    share.connection = call.connection
     const outbox = new Outbox(send, share, (error) => {
       controller.abort(error)
       call.reset()

@@ -3,6 +3,7 @@
  * cache-service.ts.
  */
 
+import type { Http2Connection } from '../../kernel/memory/sibling-streams.ts'
 import type { CallContext, ValueMessage } from './cache-service.ts'
 
 export type ChangeTypeName = 'CHANGE_SET' | 'CHANGE_DELETE' | 'CHANGE_EXPIRE' | 'CHANGE_EVICT'
@@ -47,8 +48,7 @@ export interface StreamContext extends CallContext {
    * called.
    */
   send(reply: SubscribeReply | WatchReply, sent: () => void): void
-  /** Returns whether the connection can take no more bytes of any of its calls. */
-  isConnectionFull(): boolean
+  readonly connection: Http2Connection
   /** Ends the call at once, and drops the reply that waits for the client. */
   reset(): void
 }

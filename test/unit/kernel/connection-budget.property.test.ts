@@ -142,53 +142,42 @@ it('a connection whose own writes wait is not exempt from the floor', async () =
   budget.close()
 })
 
-/**
- * Lets one stream send a reply every `everyMs`, beside streams whose replies never leave.
- * @param takesMs how long each reply waits for the connection
- * @returns how many of the other streams are cancelled
- */
-async function cancelledBeside(
-  address: string,
-  kib: number,
-  everyMs: number,
-  takesMs: number,
-  isFull = true,
-): Promise<number> {
+/** Returns how many of 20 streams are cancelled whose replies wait while their connection sends other bytes. */
+async function cancelledOn(isFull: boolean, kib: number, everyMs: number): Promise<number> {
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
-  const open = (at: string) => {
-    const share = budget.open(at)
-    share.isConnectionFull = () => isFull
-    const stream = { heldBytes: 0, awaitsPeer: true, proceed() {}, cancel: () => share.remove(stream) }
-    share.add(stream)
-    return (bytes: number): void => {
-      stream.heldBytes = bytes
-      share.update()
+  let sentBytes = 0
+  for (let count = 0; count < 20; count++) {
+    const share = budget.open('client')
+    const stream = {
+      heldBytes: 1024 * KIB,
+      awaitsPeer: true,
+      proceed() {},
+      cancel: () => share.remove(stream),
     }
+    share.connection = { isFull: () => isFull, sentBytes: () => sentBytes }
+    share.add(stream)
+    share.update()
   }
-  for (let count = 0; count < 20; count++) open('client:1')(1024 * KIB)
-  const hold = open(address)
   for (let ms = 0; ms < 5 * STALL_MS; ms += everyMs) {
-    hold(kib * KIB)
-    await time.advance(takesMs)
-    hold(0)
-    if (takesMs < everyMs) await time.advance(everyMs - takesMs)
+    await time.advance(everyMs)
+    sentBytes += kib * KIB
   }
   budget.close()
-  return 21 - budget.connectionCount
+  return 20 - budget.connectionCount
 }
 
-it.for([1, 20, 1000])(
-  'streams may wait behind replies of %i KiB that keep their connection busy',
-  async (kib) => {
-    for (const ms of [7, 130, 400, 1500]) expect(await cancelledBeside('client:1', kib, ms, ms)).toBe(0)
+it.for([7, 130, 400, 1500])(
+  'streams may wait behind a full connection that sends every %i ms',
+  async (ms) => {
+    expect(await cancelledOn(true, 0.6 * ms, ms)).toBe(0)
   },
 )
 
-it('paused streams are cancelled if their connection has room to spare, or if only another one is busy', async () => {
-  expect(await cancelledBeside('client:1', 20, 7, 2)).toBe(13)
-  expect(await cancelledBeside('client:1', 20, 400, 400, false)).toBe(13)
-  expect(await cancelledBeside('client:2', 20, 7, 7)).toBe(13)
+it('streams are cancelled if their connection has room for them, stands still or only trickles', async () => {
+  expect(await cancelledOn(false, 1000, 10)).toBe(13)
+  expect(await cancelledOn(true, 0, 10)).toBe(13)
+  expect(await cancelledOn(true, 1, 10)).toBe(13)
 })
 
 /** Opens streams that always have another reply. Their connection takes one reply every `everyMs`. */
@@ -196,7 +185,7 @@ function multiplex(budget: ConnectionBudget, time: VirtualTime, address: string,
   const sending: (() => void)[] = []
   for (let count = 0; count < 200; count++) {
     const share = budget.open(address)
-    share.isConnectionFull = () => true
+    share.connection = { isFull: () => true, sentBytes: () => time.monotonicMs() * KIB }
     const stream = {
       heldBytes: 0,
       awaitsPeer: true,
@@ -231,9 +220,9 @@ it('a client does not queue behind the many streams of slow connections', async 
         for (let call = 0; call < 10; call++) {
           const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
           client.proceed()
-          await time.advance(250)
+          await time.advance(5)
           expect(client.end).toBe('finished')
-          expect(budget.heldBytes).toBeLessThan(2 * FLOOR_BYTES + 200 * KIB)
+          expect(budget.heldBytes).toBeLessThan(FLOOR_BYTES + 200 * KIB)
         }
         budget.close()
       },

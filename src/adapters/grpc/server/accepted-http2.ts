@@ -8,7 +8,7 @@ import type { AcceptedCarrier } from '../carrier.ts'
 import { Http2Carrier } from '../http2-carrier.ts'
 import { Status } from '../status.ts'
 import { tlsPortionBytes, tlsWriters } from '../tls-portions.ts'
-import { isConnectionFull } from './call-transfer.ts'
+import { connectionOf } from './call-transfer.ts'
 import type { SharedWindows } from './shared-windows.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
@@ -57,7 +57,7 @@ export class AcceptedHttp2 extends Http2Carrier implements AcceptedCarrier {
     const { budget } = share
     const { session } = this.#stream
     if (session === undefined || this.#stream.destroyed) return
-    share.isConnectionFull = () => isConnectionFull(this.#stream)
+    share.connection = connectionOf(this.#stream)
     this.#windows.count(session, 1, budget.windowBytesMax)
     this.#stream.once('close', () => this.#windows.count(session, -1, budget.windowBytesMax))
   }

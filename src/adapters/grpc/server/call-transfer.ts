@@ -1,6 +1,7 @@
-/** Shows the transfer budget which connection a unary call belongs to, and whether the call waits for its caller. */
+/** Shows the budgets for memory which connection a call belongs to, and whether the call waits for its caller. */
 
 import { constants, type ServerHttp2Stream } from 'node:http2'
+import type { Http2Connection } from '../../../kernel/memory/sibling-streams.ts'
 import type { TransferCaller } from '../../../kernel/memory/slow-callers.ts'
 
 export function transferCallerOf(stream: ServerHttp2Stream): TransferCaller {
@@ -20,12 +21,28 @@ export function awaitsCaller(stream: ServerHttp2Stream): boolean {
   return !stream.readableEnded || stream.writableLength > 0
 }
 
-/** Returns whether the flow-control window or the socket of the stream's connection is full. */
-export function isConnectionFull({ session }: ServerHttp2Stream): boolean {
-  if (session === undefined || session.destroyed) return false
+/** The native side of a socket. That of a TLS socket has the one of the TCP socket as its parent. */
+interface SocketHandle {
+  readonly _parent?: SocketHandle
+  readonly bytesWritten?: number
+  readonly writeQueueSize?: number
+}
+
+export function connectionOf(stream: ServerHttp2Stream): Http2Connection {
   // A session writes past the socket's own queue, so only the handle knows what the kernel has not taken.
-  const handle: { writeQueueSize?: number } | null = Reflect.get(session.socket, '_handle')
-  return session.state.remoteWindowSize === 0 || (handle?.writeQueueSize ?? 0) > 0
+  const tcpHandle = (): SocketHandle => {
+    const { session } = stream
+    const handle: SocketHandle | null =
+      session?.destroyed === false ? Reflect.get(session.socket, '_handle') : null
+    return handle?._parent ?? handle ?? {}
+  }
+  return {
+    isFull: () => stream.session?.state.remoteWindowSize === 0 || (tcpHandle().writeQueueSize ?? 0) > 0,
+    sentBytes() {
+      const { bytesWritten = 0, writeQueueSize = 0 } = tcpHandle()
+      return bytesWritten - writeQueueSize
+    },
+  }
 }
 
 /** Ends the call at once, and drops its unsent reply. A gRPC client reports this as RESOURCE_EXHAUSTED. */

@@ -8,7 +8,7 @@ import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Caller } from '../../../security/audited-admin.ts'
 import type { CacheStreams, StreamContext, StreamRequests } from '../../../wire/services/cache-streams.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
-import { isConnectionFull, reset } from './call-transfer.ts'
+import { connectionOf, reset } from './call-transfer.ts'
 import { streamOf } from './http2-server.ts'
 import { contextOf, statusOf } from './unary-service.ts'
 
@@ -32,7 +32,7 @@ export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): 
       const context: StreamContext = {
         ...contextOf(call),
         send: (reply, sent) => call.write(reply, sent),
-        isConnectionFull: () => isConnectionFull(streamOf(call)),
+        connection: connectionOf(streamOf(call)),
         reset: () => reset(streamOf(call)),
       }
       await streams(method, call.request, context, await callerOf(call, 'client.called', ports))
