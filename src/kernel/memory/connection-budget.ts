@@ -13,14 +13,14 @@
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
- * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). Where they are many, they
+ * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). Where they hold much, they
  *   can keep the floor occupied for long. Other connections then go first, and do not count up to FLOOR_BYTES of theirs.
  */
 
 import { CacheError } from '../errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 import type { MemoryAccount } from './memory-account.ts'
-import { type Http2Connection, markSiblings, type Sibling, takeExcusedMs } from './sibling-streams.ts'
+import { BytesByAddress, type Http2Connection, type Sibling, takeExcusedMs } from './sibling-streams.ts'
 
 /** A part of a connection that holds bytes, such as a stream or a queue of requests. */
 export interface Holder {
@@ -68,7 +68,6 @@ export class ConnectionShare implements Sibling {
   stalledMs = 0
   connection: Http2Connection | undefined
   sentBytesAtCheck = 0
-  isOneOfMany = false
 
   constructor(budget: ConnectionBudget, address: string) {
     this.budget = budget
@@ -121,8 +120,9 @@ export class ConnectionBudget {
   #overtaking: ConnectionShare | undefined
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
-  /** What the streams that are one of many held at the last check. */
-  #siblingBytes = 0
+  readonly #byAddress = new BytesByAddress()
+  /** What the streams of crowded TCP connections held at the last check. */
+  #crowdedBytes = 0
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -182,6 +182,7 @@ export class ConnectionBudget {
     if (share.holders.length === 0) this.#forget(share)
     if (change === 0) return
     this.heldBytes += change
+    this.#byAddress.add(share.address, change)
     this.isCongested = this.heldBytes > this.#queuesBytes
     if (bytes > ALLOWANCE_BYTES) this.#large.add(share)
     else this.#large.delete(share)
@@ -209,10 +210,16 @@ export class ConnectionBudget {
   }
 
   #hasRoomFor(share: ConnectionShare): boolean {
-    const ignoredBytes = share.isOneOfMany ? 0 : Math.min(FLOOR_BYTES, this.#siblingBytes)
-    if (this.heldBytes + this.#writeBytes - ignoredBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
+    const bytes = this.heldBytes + this.#writeBytes
+    if (bytes < FLOOR_BYTES || !this.#isMemoryShort) return true
+    if (bytes - Math.min(FLOOR_BYTES, this.#crowdedBytes) < FLOOR_BYTES && !this.#isCrowded(share))
+      return true
     const isExempt = share === this.#exempt && mayBeExempt(share)
     return this.#bytesAheadOf(share) + (isExempt ? 0 : this.#writeBytes) < FLOOR_BYTES
+  }
+
+  #isCrowded({ address, bytes }: ConnectionShare): boolean {
+    return this.#byAddress.isCrowded(address, countedBytes(bytes))
   }
 
   #bytesAheadOf(share: ConnectionShare): number {
@@ -256,7 +263,8 @@ export class ConnectionBudget {
 
   #goesBefore(one: ConnectionShare, other: ConnectionShare): boolean {
     const moreBytes = countedBytes(one.bytes) - countedBytes(other.bytes)
-    return moreBytes === 0 ? this.#siblingBytes > 0 && other.isOneOfMany && !one.isOneOfMany : moreBytes > 0
+    if (moreBytes !== 0 || this.#crowdedBytes === 0) return moreBytes > 0
+    return this.#isCrowded(other) && !this.#isCrowded(one)
   }
 
   #proceed(share: ConnectionShare): void {
@@ -271,7 +279,7 @@ export class ConnectionBudget {
    * a client that has asked since then is probably not part of it.
    */
   #letNewestOvertake(): void {
-    this.#overtaking = [...this.#waiting].findLast(({ isOneOfMany }) => !isOneOfMany)
+    this.#overtaking = [...this.#waiting].findLast((share) => !this.#isCrowded(share))
     if (this.#overtaking !== undefined) this.#proceed(this.#overtaking)
     this.#overtaking = undefined
   }
@@ -279,16 +287,17 @@ export class ConnectionBudget {
   /** @returns whether further checks are needed */
   #checkProgress(): boolean {
     let stalledBytes = 0
+    this.#crowdedBytes = 0
     for (const share of this.#large) {
       share.update()
       const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
       share.stalledMs = awaitsPeer ? Math.max(0, share.stalledMs + CHECK_MS - takeExcusedMs(share)) : 0
       if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
+      if (this.#isCrowded(share)) this.#crowdedBytes += share.bytes
     }
     if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
       this.#letNewestOvertake()
-    this.#siblingBytes = markSiblings(new Set([...this.#large, ...this.#waiting]))
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
     return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes

@@ -14,16 +14,12 @@ export interface Http2Connection {
 }
 
 export interface Sibling {
-  /** The peer's address and port, which identify the TCP connection. */
-  readonly address: string
-  readonly bytes: number
-  connection: Http2Connection | undefined
+  readonly connection: Http2Connection | undefined
   sentBytesAtCheck: number
-  /** Whether many streams of its TCP connection held or awaited bytes at the last check. */
-  isOneOfMany: boolean
 }
 
-const FEW_STREAMS_MAX = 8
+/** A connection with this much to send gains nothing from further replies. */
+const CROWDED_BYTES = 512 * 1024
 const BYTES_PER_MS_MIN = 512
 
 /** Returns how much of the stream's wait is explained by what its full connection has sent since the last check. */
@@ -34,17 +30,18 @@ export function takeExcusedMs(stream: Sibling): number {
   return connection.isFull() ? Math.max(0, stream.sentBytesAtCheck - sentBytesAtCheck) / BYTES_PER_MS_MIN : 0
 }
 
-/**
- * Sets `isOneOfMany` for all streams that hold more than their allowance, or wait for room.
- * @returns the bytes of the streams for which it is true
- */
-export function markSiblings(streams: ReadonlySet<Sibling>): number {
-  const counts = new Map<string, number>()
-  for (const { address } of streams) counts.set(address, 1 + (counts.get(address) ?? 0))
-  let bytes = 0
-  for (const stream of streams) {
-    stream.isOneOfMany = (counts.get(stream.address) ?? 0) > FEW_STREAMS_MAX
-    if (stream.isOneOfMany) bytes += stream.bytes
+/** What the streams of each TCP connection hold together. The peer's address and port identify the connection. */
+export class BytesByAddress {
+  readonly #bytes = new Map<string, number>()
+
+  add(address: string, change: number): void {
+    const bytes = change + (this.#bytes.get(address) ?? 0)
+    if (bytes === 0) this.#bytes.delete(address)
+    else this.#bytes.set(address, bytes)
   }
-  return bytes
+
+  /** Returns whether the other streams of the connection hold much, beside one that holds `ownBytes`. */
+  isCrowded(address: string, ownBytes: number): boolean {
+    return (this.#bytes.get(address) ?? 0) - ownBytes >= CROWDED_BYTES
+  }
 }

@@ -181,9 +181,16 @@ it('streams are cancelled if their connection has room for them, stands still or
 })
 
 /** Opens streams that always have another reply. Their connection takes one reply every `everyMs`. */
-function multiplex(budget: ConnectionBudget, time: VirtualTime, address: string, everyMs: number): void {
+function multiplex(
+  budget: ConnectionBudget,
+  time: VirtualTime,
+  address: string,
+  everyMs: number,
+  streams = 200,
+) {
   const sending: (() => void)[] = []
-  for (let count = 0; count < 200; count++) {
+  const taken = { count: 0 }
+  for (let count = 0; count < streams; count++) {
     const share = budget.open(address)
     share.connection = { isFull: () => true, sentBytes: () => time.monotonicMs() * KIB }
     const stream = {
@@ -202,10 +209,12 @@ function multiplex(budget: ConnectionBudget, time: VirtualTime, address: string,
     stream.proceed()
   }
   const takeReply = (): void => {
+    if (sending.length > 0) taken.count++
     sending.shift()?.()
     time.after(everyMs, takeReply)
   }
   takeReply()
+  return taken
 }
 
 it('a client does not queue behind the many streams of slow connections', async () => {
@@ -222,11 +231,24 @@ it('a client does not queue behind the many streams of slow connections', async 
           client.proceed()
           await time.advance(5)
           expect(client.end).toBe('finished')
-          expect(budget.heldBytes).toBeLessThan(FLOOR_BYTES + 200 * KIB)
+          expect(budget.heldBytes).toBeLessThan(FLOOR_BYTES + paces.length * 600 * KIB)
         }
         budget.close()
       },
     ),
     { numRuns: 10, examples: [[[900, 5, 5]]] },
   )
+})
+
+it.for([1, 3, 8])('a fast connection with many streams keeps its pace beside %i slow ones', async (count) => {
+  const time = new VirtualTime()
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+  for (let at = 0; at < count; at++) multiplex(budget, time, `slow:${at}`, 100)
+  const taken = multiplex(budget, time, 'fast', 2, 20)
+  await time.advance(STALL_MS)
+  taken.count = 0
+  await time.advance(1000)
+  expect(taken.count).toBe(500)
+  expect(budget.heldBytes).toBeLessThan(2 * FLOOR_BYTES)
+  budget.close()
 })
