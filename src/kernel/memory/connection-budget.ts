@@ -121,8 +121,6 @@ export class ConnectionBudget {
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
   readonly #byAddress = new BytesByAddress()
-  /** What the streams of crowded TCP connections held at the last check. */
-  #crowdedBytes = 0
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -182,7 +180,7 @@ export class ConnectionBudget {
     if (share.holders.length === 0) this.#forget(share)
     if (change === 0) return
     this.heldBytes += change
-    this.#byAddress.add(share.address, change)
+    this.#byAddress.change(share.address, countedBytes(bytes) - change, countedBytes(bytes))
     this.isCongested = this.heldBytes > this.#queuesBytes
     if (bytes > ALLOWANCE_BYTES) this.#large.add(share)
     else this.#large.delete(share)
@@ -212,7 +210,7 @@ export class ConnectionBudget {
   #hasRoomFor(share: ConnectionShare): boolean {
     const bytes = this.heldBytes + this.#writeBytes
     if (bytes < FLOOR_BYTES || !this.#isMemoryShort) return true
-    if (bytes - Math.min(FLOOR_BYTES, this.#crowdedBytes) < FLOOR_BYTES && !this.#isCrowded(share))
+    if (bytes - Math.min(FLOOR_BYTES, this.#byAddress.crowdedBytes) < FLOOR_BYTES && !this.#isCrowded(share))
       return true
     const isExempt = share === this.#exempt && mayBeExempt(share)
     return this.#bytesAheadOf(share) + (isExempt ? 0 : this.#writeBytes) < FLOOR_BYTES
@@ -263,7 +261,7 @@ export class ConnectionBudget {
 
   #goesBefore(one: ConnectionShare, other: ConnectionShare): boolean {
     const moreBytes = countedBytes(one.bytes) - countedBytes(other.bytes)
-    if (moreBytes !== 0 || this.#crowdedBytes === 0) return moreBytes > 0
+    if (moreBytes !== 0 || this.#byAddress.crowdedBytes === 0) return moreBytes > 0
     return this.#isCrowded(other) && !this.#isCrowded(one)
   }
 
@@ -287,14 +285,12 @@ export class ConnectionBudget {
   /** @returns whether further checks are needed */
   #checkProgress(): boolean {
     let stalledBytes = 0
-    this.#crowdedBytes = 0
     for (const share of this.#large) {
       share.update()
       const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
       share.stalledMs = awaitsPeer ? Math.max(0, share.stalledMs + CHECK_MS - takeExcusedMs(share)) : 0
       if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
-      if (this.#isCrowded(share)) this.#crowdedBytes += share.bytes
     }
     if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
       this.#letNewestOvertake()

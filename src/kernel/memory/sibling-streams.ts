@@ -32,16 +32,23 @@ export function takeExcusedMs(stream: Sibling): number {
 
 /** What the streams of each TCP connection hold together. The peer's address and port identify the connection. */
 export class BytesByAddress {
-  readonly #bytes = new Map<string, number>()
+  /** The sum over the connections on which several streams hold much together. */
+  crowdedBytes = 0
+  readonly #sums = new Map<string, { bytes: number; count: number }>()
 
-  add(address: string, change: number): void {
-    const bytes = change + (this.#bytes.get(address) ?? 0)
-    if (bytes === 0) this.#bytes.delete(address)
-    else this.#bytes.set(address, bytes)
+  /** Records that a stream now holds `bytes` instead of `formerBytes`. */
+  change(address: string, formerBytes: number, bytes: number): void {
+    const sum = this.#sums.get(address) ?? { bytes: 0, count: 0 }
+    if (sum.count > 1 && sum.bytes >= CROWDED_BYTES) this.crowdedBytes -= sum.bytes
+    sum.bytes += bytes - formerBytes
+    sum.count += Math.sign(bytes) - Math.sign(formerBytes)
+    if (sum.count > 1 && sum.bytes >= CROWDED_BYTES) this.crowdedBytes += sum.bytes
+    if (sum.count === 0) this.#sums.delete(address)
+    else this.#sums.set(address, sum)
   }
 
   /** Returns whether the other streams of the connection hold much, beside one that holds `ownBytes`. */
   isCrowded(address: string, ownBytes: number): boolean {
-    return (this.#bytes.get(address) ?? 0) - ownBytes >= CROWDED_BYTES
+    return (this.#sums.get(address)?.bytes ?? 0) - ownBytes >= CROWDED_BYTES
   }
 }
