@@ -108,6 +108,8 @@ export class ConnectionBudget {
   messageBytes = 0
   connectionCount = 0
   isCongested = false
+  /** The number of checks for progress so far. They run every CHECK_MS while much waits. */
+  checkCount = 0
   /** The memory of the writes that wait for their replicas. They leave without the help of any client. */
   #writeBytes = 0
   readonly #ports: ConnectionBudgetPorts
@@ -194,7 +196,8 @@ export class ConnectionBudget {
       this.#waiting.size === 0 ||
       share === this.#proceeding ||
       share === this.#exempt ||
-      this.#large.has(share)
+      this.#large.has(share) ||
+      this.#skipsCrowded(share)
     if (isNext && this.#hasRoomFor(share)) return true
     this.#waiting.add(share)
     this.#check.wake()
@@ -214,6 +217,13 @@ export class ConnectionBudget {
       return true
     const isExempt = share === this.#exempt && mayBeExempt(share)
     return this.#bytesAheadOf(share) + (isExempt ? 0 : this.#writeBytes) < FLOOR_BYTES
+  }
+
+  /** Returns whether the others hold so little beside the crowded connections that they need not take turns. */
+  #skipsCrowded(share: ConnectionShare): boolean {
+    const ignoredBytes = Math.min(FLOOR_BYTES, this.#byAddress.crowdedBytes)
+    const bytes = this.heldBytes + this.#writeBytes - ignoredBytes
+    return ignoredBytes > 0 && bytes < FLOOR_BYTES / 2 && !this.#isCrowded(share)
   }
 
   #isCrowded({ address, bytes }: ConnectionShare): boolean {
@@ -284,6 +294,7 @@ export class ConnectionBudget {
 
   /** @returns whether further checks are needed */
   #checkProgress(): boolean {
+    this.checkCount++
     let stalledBytes = 0
     for (const share of this.#large) {
       share.update()

@@ -26,6 +26,8 @@ export class Outbox implements Holder {
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
   #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
+  /** The budget's `checkCount` when the stream last turned to its next reply. */
+  #movedAtCheck = 0
   #onEmpty: (() => void) | undefined
 
   constructor(send: StreamContext['send'], share: ConnectionShare, cancel: (error: CacheError) => void) {
@@ -39,10 +41,12 @@ export class Outbox implements Holder {
   get isFull(): boolean {
     const { budget } = this.#share
     if (budget.messageBytes < budget.messageBytesMax) return this.#bytes >= STREAM_BYTES_MAX
-    const isLagging = this.heldBytes > 0 || this.#state === 'awaiting-room'
-    return isLagging && budget.isOverdrawn
-      ? this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
-      : this.#bytes >= STREAM_BYTES_GUARANTEED
+    // Replies also wait for a fast reader, but not from one check to the next.
+    const isWaiting = this.heldBytes > 0 || this.#state === 'awaiting-room'
+    const isLagging = isWaiting && budget.checkCount > this.#movedAtCheck + 1
+    if (isLagging && budget.isOverdrawn) return this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
+    const nextBytes = this.#state === 'awaiting-room' ? (this.#queue[0]?.bytes ?? 0) : 0
+    return this.#bytes - nextBytes >= STREAM_BYTES_GUARANTEED
   }
 
   proceed(): void {
@@ -84,6 +88,7 @@ export class Outbox implements Holder {
 
   readonly #sendNext = (): void => {
     if (this.#state === 'closed') return
+    this.#movedAtCheck = this.#share.budget.checkCount
     this.#hold(0)
     const [next] = this.#queue
     if (next === undefined || (next.bytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {

@@ -253,13 +253,12 @@ it.for([1, 3, 8])('a fast connection with many streams keeps its pace beside %i 
   budget.close()
 })
 
-it('a client has room in the same turn in which the streams of another connection fill the floor', async () => {
+it('a client has room in the same turn in which the streams of another connection fill the floor', () => {
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
   multiplex(budget, time, 'slow', 900)
   const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
   client.proceed()
-  await time.advance(5)
-  expect(client.end).toBe('finished')
+  expect(client.heldBytes).toBe(50 * KIB)
   budget.close()
 })

@@ -1,8 +1,9 @@
 /** Tests the memory limits for replies that are queued for slow readers of the Subscribe and Watch streams. */
 
 import { expect, it } from 'vitest'
-import type { ConnectionBudget } from '../../../src/kernel/memory/connection-budget.ts'
+import { type ConnectionBudget, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
 /**
@@ -31,4 +32,49 @@ it('queued replies are limited to 1 MiB per slow reader and about 16 MiB in tota
   }
   await Promise.all(emptied)
   expect(budget.messageBytes).toBe(0)
+})
+
+it.for([10_000, 60_000])(
+  'on an overdrawn node, a stream may queue a burst of %i-byte replies, unless it has been waiting for its reader',
+  async (bytes) => {
+    const time = new VirtualTime()
+    const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+    for (let count = 0; count < 9; count++) filled(budget)
+    const paused = budget.open('paused')
+    paused.add({ heldBytes: 20_000, proceed() {} })
+    paused.update()
+    expect(budget.isOverdrawn).toBe(true)
+    const sent: (() => void)[] = []
+    const outbox = new Outbox(
+      (_, done) => sent.push(done),
+      budget.open('reader'),
+      () => {},
+    )
+    outbox.start({ started: {} })
+    sent.shift()?.()
+    await time.advance(1000)
+    for (let queued = 0; queued < 20_000; queued += bytes) outbox.add(() => ({ gap: {} }), bytes)
+    expect(outbox.isFull).toBe(false)
+    await time.advance(200)
+    expect(outbox.isFull).toBe(true)
+    budget.close()
+  },
+)
+
+it('a reply that briefly waits for room leaves a place for the next one', () => {
+  const budget = budgetOf(new VirtualTime(), { limitBytes: 2 ** 28, isReserveLow: () => true })
+  for (let count = 0; count < 9; count++) filled(budget)
+  const other = budget.open('other')
+  other.add({ heldBytes: FLOOR_BYTES, proceed() {} })
+  other.update()
+  const outbox = new Outbox(
+    (_, done) => done(),
+    budget.open('reader'),
+    () => {},
+  )
+  outbox.start({ started: {} })
+  outbox.add(() => expect.fail('there is no room'), 60_000)
+  expect(outbox.isFull).toBe(false)
+  outbox.add(() => ({ gap: {} }), 60_000)
+  expect(outbox.isFull).toBe(true)
 })
