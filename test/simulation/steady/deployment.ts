@@ -42,6 +42,8 @@ export interface CallerParts {
   readonly database: Database
   readonly random: Random
   readonly value: Uint8Array
+  /** Called when a node has refused a loaded value, because its lease had ended. */
+  onSuperseded(key: string): void
 }
 
 export function clusterFor(seed: number, workload: Workload, log: (nodeId: string) => Log): TestCluster {
@@ -92,6 +94,9 @@ export async function startClient(parts: CallerParts, host: string, nodes?: stri
   const { cluster, workload, database, value } = parts
   addClientLatency(parts, host)
   const client = await cluster.connect({ ...connectOptions(workload), ...(nodes && { nodes }) }, host)
+  client.on('notStored', ({ key, reason }) => {
+    if (reason === 'superseded') parts.onSuperseded(key)
+  })
   const version = uses(workload, 'removeOldVersions') ? ({ version: 'v1' } as const) : {}
   const stored = workload.store && { store: database.store, ttl: '1h', flushInterval: FLUSH_INTERVAL_MS }
   // The cast is safe: every region has the methods of `StoredCache` at run time, although its type declares them only

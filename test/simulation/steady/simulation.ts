@@ -3,7 +3,7 @@
  * queue that is served too slowly keeps growing. The run checks two properties:
  *
  * - No call fails, and no call takes longer than its latency bound (bounds.ts). bottlenecks.ts lists the exceptions.
- * - A key is loaded no more often than its writes and invalidations can explain.
+ * - A key is loaded no more often than its writes, its invalidations and the moves of its primary can explain.
  *
  * If the workload has planned operations (operations.ts), calls keep arriving until these have ended. Such a run may
  * also keep single clients from reaching some nodes (obstacles.ts). If it does not, it checks the delivery of messages
@@ -13,6 +13,7 @@
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { partitionOfKey } from '../../support/clusters/cluster-bench.ts'
 import { noCoverage } from '../harness/coverage.ts'
 import { RunLog } from '../harness/run-log.ts'
 import type { RunOptions } from '../harness/scenario.ts'
@@ -49,6 +50,7 @@ import {
 const WRONG_CALLS_MAX = 200
 /** The default `cacheTimeout`. A distant client that is cut off can need longer than this to find a relay. */
 const CACHE_TIMEOUT_MS = 1000
+const FIRST_PARTITION_EPOCH = 1
 /** How long to wait for pending calls at the end of a run. It is longer than any call's timeout. */
 const DRAIN_MS_MAX = 60_000
 /** When the workload's single very large call (thousands of keys) starts, as a fraction of the run's duration. */
@@ -106,6 +108,8 @@ class SteadyRun {
   readonly #changes = new Map<string, number>()
   /** Counts, for each key, the calls that may have loaded it without the cluster, and so have not stored it. */
   readonly #bypasses = new Map<string, number>()
+  /** For each key, the epochs of its partition in which a load has lost its lease, without the first epoch. */
+  readonly #lostLeases = new Map<string, Set<number>>()
   /** How often each planned operation has succeeded. */
   readonly #operations = new Map<string, number>()
 
@@ -154,7 +158,14 @@ class SteadyRun {
   async #start(): Promise<void> {
     const [cluster, workload] = [this.#cluster, this.#workload]
     await cluster.start()
-    const parts = { cluster, workload, database: this.#database, random: this.#random, value: this.#value }
+    const parts = {
+      cluster,
+      workload,
+      database: this.#database,
+      random: this.#random,
+      value: this.#value,
+      onSuperseded: (key: string) => this.#countLostLease(key),
+    }
     for (let i = 0; i < workload.clients; i++) {
       const host = `app-${i}`
       const nodes = this.#obstacles?.addClient(host)
@@ -268,6 +279,17 @@ class SteadyRun {
     for (const key of keys) this.#changes.set(key, (this.#changes.get(key) ?? 0) + 1)
   }
 
+  /** A new primary does not know the leases of the former one, so each move of a key may cost one load. */
+  #countLostLease(key: string): void {
+    const epochs = this.#cluster.nodes.map(({ core }) => {
+      const partitions = core?.dataPlane?.topology.partitions
+      return partitions?.[partitionOfKey(key, partitions.length)]?.partitionEpoch ?? 0
+    })
+    const epoch = Math.max(...epochs)
+    if (epoch > FIRST_PARTITION_EPOCH)
+      this.#lostLeases.set(key, (this.#lostLeases.get(key) ?? new Set<number>()).add(epoch))
+  }
+
   #surplusLoads(): string[] {
     // Do not check the number of loads if the run uses write-through. Loaded values are not cached while their row is
     // being written, so a single write can cause any number of loads.
@@ -276,7 +298,8 @@ class SteadyRun {
     if (store === 'write-through' && longCall !== undefined && longCall.method !== 'mget') return []
     return busyKeys(this.#workload, 'value').flatMap((key) => {
       const [loads, changes] = [this.#database.loads.get(key) ?? 0, this.#changes.get(key) ?? 0]
-      if (loads <= 1 + LOADS_PER_CHANGE * changes + (this.#bypasses.get(key) ?? 0)) return []
+      const unstored = (this.#bypasses.get(key) ?? 0) + (this.#lostLeases.get(key)?.size ?? 0)
+      if (loads <= 1 + LOADS_PER_CHANGE * changes + unstored) return []
       return [`${key} was loaded ${loads} times, although only ${changes} calls could have outdated it`]
     })
   }
