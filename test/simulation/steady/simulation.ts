@@ -50,7 +50,6 @@ import {
 const WRONG_CALLS_MAX = 200
 /** The default `cacheTimeout`. A distant client that is cut off can need longer than this to find a relay. */
 const CACHE_TIMEOUT_MS = 1000
-const FIRST_PARTITION_EPOCH = 1
 /** How long to wait for pending calls at the end of a run. It is longer than any call's timeout. */
 const DRAIN_MS_MAX = 60_000
 /** When the workload's single very large call (thousands of keys) starts, as a fraction of the run's duration. */
@@ -106,10 +105,10 @@ class SteadyRun {
   readonly #obstacles: Obstacles | undefined
   /** Counts, for each key, the calls that may have caused the key to be loaded again. */
   readonly #changes = new Map<string, number>()
-  /** Counts, for each key, the calls that may have loaded it without the cluster, and so have not stored it. */
+  /** Counts, for each key, the calls that may have loaded it without the cluster or lost their lease, and so have not stored it. */
   readonly #bypasses = new Map<string, number>()
-  /** For each key, the epochs of its partition in which a load has lost its lease, without the first epoch. */
-  readonly #lostLeases = new Map<string, Set<number>>()
+  /** The keys of which a node has refused a loaded value. */
+  readonly #superseded = new Set<string>()
   /** How often each planned operation has succeeded. */
   readonly #operations = new Map<string, number>()
 
@@ -164,7 +163,7 @@ class SteadyRun {
       database: this.#database,
       random: this.#random,
       value: this.#value,
-      onSuperseded: (key: string) => this.#countLostLease(key),
+      onSuperseded: (key: string) => this.#superseded.add(key),
     }
     for (let i = 0; i < workload.clients; i++) {
       const host = `app-${i}`
@@ -238,7 +237,8 @@ class SteadyRun {
     const caller = pick(this.#random, this.#callers)
     if (call.effect === 'invalidate') this.#countChange(busyKeys(this.#workload, 'any'))
     else if (call.effect !== 'none') this.#countChange(several)
-    this.#measure(record, key, () => caller.call(call, key, several))
+    const countLostLeases = this.#watchLeases(several)
+    this.#measure(record, key, () => caller.call(call, key, several).then(countLostLeases))
   }
 
   #beginLong(call: LongCall): void {
@@ -279,15 +279,31 @@ class SteadyRun {
     for (const key of keys) this.#changes.set(key, (this.#changes.get(key) ?? 0) + 1)
   }
 
-  /** A new primary does not know the leases of the former one, so each move of a key may cost one load. */
-  #countLostLease(key: string): void {
-    const epochs = this.#cluster.nodes.map(({ core }) => {
+  /**
+   * A new primary does not know the leases of the former one, and refuses the loaded value.
+   * @returns a function for the end of the call, which counts the keys to which that has happened
+   */
+  #watchLeases(keys: readonly string[]): () => void {
+    if (this.#workload.plan === undefined) return () => {}
+    const before = keys.map((key) => this.#primariesOf(key))
+    return () => {
+      for (const [at, key] of keys.entries())
+        if (
+          this.#superseded.has(key) &&
+          new Set([...(before[at] ?? []), ...this.#primariesOf(key)]).size > 1
+        ) {
+          this.#superseded.delete(key)
+          this.#bypasses.set(key, (this.#bypasses.get(key) ?? 0) + 1)
+        }
+    }
+  }
+
+  /** Returns the key's primary as each running node knows it. */
+  #primariesOf(key: string): number[] {
+    return this.#cluster.nodes.flatMap(({ core }) => {
       const partitions = core?.dataPlane?.topology.partitions
-      return partitions?.[partitionOfKey(key, partitions.length)]?.partitionEpoch ?? 0
+      return partitions?.[partitionOfKey(key, partitions.length)]?.primary ?? []
     })
-    const epoch = Math.max(...epochs)
-    if (epoch > FIRST_PARTITION_EPOCH)
-      this.#lostLeases.set(key, (this.#lostLeases.get(key) ?? new Set<number>()).add(epoch))
   }
 
   #surplusLoads(): string[] {
@@ -298,8 +314,7 @@ class SteadyRun {
     if (store === 'write-through' && longCall !== undefined && longCall.method !== 'mget') return []
     return busyKeys(this.#workload, 'value').flatMap((key) => {
       const [loads, changes] = [this.#database.loads.get(key) ?? 0, this.#changes.get(key) ?? 0]
-      const unstored = (this.#bypasses.get(key) ?? 0) + (this.#lostLeases.get(key)?.size ?? 0)
-      if (loads <= 1 + LOADS_PER_CHANGE * changes + unstored) return []
+      if (loads <= 1 + LOADS_PER_CHANGE * changes + (this.#bypasses.get(key) ?? 0)) return []
       return [`${key} was loaded ${loads} times, although only ${changes} calls could have outdated it`]
     })
   }
