@@ -13,8 +13,9 @@
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
- * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). Where they hold much, they
- *   can keep the floor occupied for long. Other connections then go first, and do not count up to FLOOR_BYTES of theirs.
+ * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
+ *   streams hold much is *crowded*, and can keep the floor occupied for long. Other connections therefore go first, and
+ *   have a second floor of their own. A paused stream is not cancelled while other streams keep its connection full.
  */
 
 import { CacheError } from '../errors.ts'
@@ -211,19 +212,21 @@ export class ConnectionBudget {
   }
 
   #hasRoomFor(share: ConnectionShare): boolean {
-    const bytes = this.heldBytes + this.#writeBytes
-    if (bytes < FLOOR_BYTES || !this.#isMemoryShort) return true
-    if (bytes - Math.min(FLOOR_BYTES, this.#byAddress.crowdedBytes) < FLOOR_BYTES && !this.#isCrowded(share))
-      return true
+    if (this.heldBytes + this.#writeBytes < FLOOR_BYTES || !this.#isMemoryShort) return true
+    if (this.#secondFloorBytes < FLOOR_BYTES && !this.#isCrowded(share)) return true
     const isExempt = share === this.#exempt && mayBeExempt(share)
     return this.#bytesAheadOf(share) + (isExempt ? 0 : this.#writeBytes) < FLOOR_BYTES
   }
 
-  /** Returns whether the others hold so little beside the crowded connections that they need not take turns. */
+  /** The bytes that count against the floor of the connections that are not crowded. */
+  get #secondFloorBytes(): number {
+    return this.heldBytes + this.#writeBytes - Math.min(FLOOR_BYTES, this.#byAddress.crowdedBytes)
+  }
+
+  /** Returns whether the connection need not queue, because only crowded connections lack room. */
   #skipsCrowded(share: ConnectionShare): boolean {
-    const ignoredBytes = Math.min(FLOOR_BYTES, this.#byAddress.crowdedBytes)
-    const bytes = this.heldBytes + this.#writeBytes - ignoredBytes
-    return ignoredBytes > 0 && bytes < FLOOR_BYTES / 2 && !this.#isCrowded(share)
+    if (this.#byAddress.crowdedBytes === 0) return false
+    return this.#secondFloorBytes < FLOOR_BYTES / 2 && !this.#isCrowded(share)
   }
 
   #isCrowded({ address, bytes }: ConnectionShare): boolean {

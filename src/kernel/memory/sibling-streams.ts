@@ -1,8 +1,8 @@
 /**
  * The rules of the budget for connections (connection-budget.ts) for gRPC streams that share one TCP connection.
  *
- * From Node.js 24 on, node:http2 sends nothing of a stream while an older one has data. It also puts all replies into
- * one write, which ends late on a slow link. So a stream can wait for long although its caller keeps reading.
+ * node:http2 does not share a busy connection evenly among its streams, and reports replies as sent only late on a slow
+ * link. So a stream can wait for seconds although its caller keeps reading.
  */
 
 /** The TCP connection of a stream of node:http2. */
@@ -20,6 +20,7 @@ export interface Sibling {
 
 /** A connection with this much to send gains nothing from further replies. */
 const CROWDED_BYTES = 512 * 1024
+/** A full connection that sends less than 0.5 MB/s does not explain the whole wait of its streams. */
 const BYTES_PER_MS_MIN = 512
 
 /** Returns how much of the stream's wait is explained by what its full connection has sent since the last check. */

@@ -41,10 +41,11 @@ export class Outbox implements Holder {
   get isFull(): boolean {
     const { budget } = this.#share
     if (budget.messageBytes < budget.messageBytesMax) return this.#bytes >= STREAM_BYTES_MAX
-    // Replies also wait for a fast reader, but not from one check to the next.
     const isWaiting = this.heldBytes > 0 || this.#state === 'awaiting-room'
+    // Even a fast reader's reply waits briefly, so a reader lags only once the same reply has waited for two checks.
     const isLagging = isWaiting && budget.checkCount > this.#movedAtCheck + 1
     if (isLagging && budget.isOverdrawn) return this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
+    // A reply that waits for room does not count, just as one that is being sent does not.
     const nextBytes = this.#state === 'awaiting-room' ? (this.#queue[0]?.bytes ?? 0) : 0
     return this.#bytes - nextBytes >= STREAM_BYTES_GUARANTEED
   }

@@ -21,7 +21,7 @@ export function awaitsCaller(stream: ServerHttp2Stream): boolean {
   return !stream.readableEnded || stream.writableLength > 0
 }
 
-/** The native side of a socket. That of a TLS socket has the one of the TCP socket as its parent. */
+/** The native side of a socket. For TLS, `_parent` is the handle of the TCP socket. */
 interface SocketHandle {
   readonly _parent?: SocketHandle
   readonly bytesWritten?: number
