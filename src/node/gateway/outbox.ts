@@ -15,6 +15,13 @@ const REPLY_OVERHEAD_BYTES = 256
 
 type MakeReply = () => SubscribeReply | WatchReply
 
+/** The key or channel and the value of a reply. The budget counts them once, however many streams share this object. */
+export interface Content {
+  readonly bytes: number
+  /** The number of outboxes in which it waits. */
+  queueCount: number
+}
+
 export class Outbox implements Holder {
   /** The size of the reply that the connection has not taken yet. */
   heldBytes = 0
@@ -22,7 +29,7 @@ export class Outbox implements Holder {
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
   readonly #share: ConnectionShare
-  #queue: { readonly make: MakeReply; readonly bytes: number }[] = []
+  readonly #queue: { readonly make: MakeReply; readonly bytes: number; readonly content: Content }[] = []
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
   #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
@@ -55,11 +62,12 @@ export class Outbox implements Holder {
   }
 
   /** @param make must not throw */
-  add(make: MakeReply, contentBytes = 0): void {
+  add(make: MakeReply, contentOrBytes: Content | number = 0): void {
     if (this.#state === 'closed') return
-    const bytes = REPLY_OVERHEAD_BYTES + contentBytes
-    this.#queue.push({ make, bytes })
-    this.#addBytes(bytes)
+    const content =
+      typeof contentOrBytes === 'number' ? { bytes: contentOrBytes, queueCount: 0 } : contentOrBytes
+    this.#queue.push({ make, bytes: REPLY_OVERHEAD_BYTES + content.bytes, content })
+    this.#count(content, 1)
     if (this.#state === 'idle') this.#sendNext()
   }
 
@@ -81,8 +89,7 @@ export class Outbox implements Holder {
   /** Drops the queued replies, and ignores later ones. */
   close(): void {
     this.#state = 'closed'
-    this.#queue = []
-    this.#addBytes(-this.#bytes)
+    for (const { content } of this.#queue.splice(0)) this.#count(content, -1)
     this.#share.remove(this)
     this.#onEmpty?.()
   }
@@ -99,14 +106,17 @@ export class Outbox implements Holder {
     this.#state = 'sending'
     this.#queue.shift()
     this.#hold(next.bytes)
-    this.#addBytes(-next.bytes)
+    this.#count(next.content, -1)
     if (this.#queue.length === 0) this.#onEmpty?.()
     this.#send(next.make(), this.#sendNext)
   }
 
-  #addBytes(bytes: number): void {
-    this.#bytes += bytes
-    this.#share.budget.messageBytes += bytes
+  /** Counts a reply that enters the queue, or one that leaves it. */
+  #count(content: Content, change: 1 | -1): void {
+    const isAlone = content.queueCount === (change === 1 ? 0 : 1)
+    content.queueCount += change
+    this.#bytes += change * (REPLY_OVERHEAD_BYTES + content.bytes)
+    this.#share.budget.messageBytes += change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))
   }
 
   #hold(bytes: number): void {

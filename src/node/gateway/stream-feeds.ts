@@ -22,7 +22,7 @@ import { within } from '../../kernel/timing/sleep.ts'
 import type { ValueMessage } from '../../wire/services/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
 import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
-import type { Outbox } from './outbox.ts'
+import type { Content, Outbox } from './outbox.ts'
 import { valueMessage } from './value-message.ts'
 
 export interface FeedPorts {
@@ -59,7 +59,7 @@ const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTyp
 }
 
 interface Subscriber extends SharingSubscriber {
-  onMessage(raw: RawValue, channel: string): void
+  onMessage(raw: RawValue, channel: string, content: Content): void
 }
 
 /**
@@ -83,7 +83,7 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
       return { gap }
     })
   }
-  const onMessage = (raw: RawValue, channel: string): void => {
+  const onMessage: Subscriber['onMessage'] = (raw, channel, content) => {
     if (outbox.isFull) {
       reportGap()
       return
@@ -92,7 +92,7 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
     outbox.add(() => {
       const value = tryValueMessage(raw, request.acceptLz4, ports.valueBytesMax)
       return value === undefined ? { gap: {} } : { message: { channel, value } }
-    }, channel.length + raw.bytes.length)
+    }, content)
   }
   const name = nameOrPattern(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
   await share(name, { onMessage, interrupted: reportGap }, ports)
@@ -135,7 +135,8 @@ function deliverer(
   return (subscribers, raw, channel) => {
     // Each subscription gets a frame of its own, also if the message is then dropped.
     noteAllocated(raw.bytes.length)
-    for (const one of subscribers) one.onMessage(raw, channel)
+    const content: Content = { bytes: channel.length + raw.bytes.length, queueCount: 0 }
+    for (const one of subscribers) one.onMessage(raw, channel, content)
   }
 }
 

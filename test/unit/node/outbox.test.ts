@@ -78,3 +78,30 @@ it('a reply that briefly waits for room leaves a place for the next one', () => 
   outbox.add(() => ({ gap: {} }), 60_000)
   expect(outbox.isFull).toBe(true)
 })
+
+it('a message that waits for many streams counts once, until the last of them has sent it or is closed', () => {
+  const budget = budgetOf()
+  const sent: (() => void)[] = []
+  const outboxes = Array.from(
+    { length: 400 },
+    () =>
+      new Outbox(
+        (_, done) => sent.push(done),
+        budget.open('client'),
+        () => {},
+      ),
+  )
+  for (const outbox of outboxes) outbox.start({ started: {} })
+  for (let count = 0; count < 3; count++) {
+    const content = { bytes: 60_000, queueCount: 0 }
+    for (const outbox of outboxes) {
+      expect(outbox.isFull).toBe(false)
+      outbox.add(() => ({ gap: {} }), content)
+    }
+  }
+  for (const outbox of outboxes.slice(1, 200)) outbox.close()
+  for (const done of sent.splice(1)) done()
+  expect(budget.messageBytes).toBe(3 * 60_000 + (3 + 200 * 2) * 256)
+  while (sent.length > 0) sent.shift()?.()
+  expect(budget.messageBytes).toBe(0)
+})
