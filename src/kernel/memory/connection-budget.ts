@@ -12,10 +12,11 @@
  *   while the connection's own writes fit into its allowance.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
- * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer.
+ * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
+ *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps another one waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
  *   streams hold much is *crowded*, and can keep the floor occupied for long. Other connections therefore go first, and
- *   have a second floor of their own. A paused stream is not cancelled while other streams keep its connection full.
+ *   have a second floor of their own. A paused stream cannot be told from a slow one while its connection is full.
  */
 
 import { CacheError } from '../errors.ts'
@@ -55,6 +56,8 @@ const MESSAGES_BYTES_MIN = 16 * MIB
 const WINDOWS_SHARE = 1 / 32
 /** A peer that moves 0.5 MB/s shows progress within this time, because it has at most 1 MiB to take in one piece. */
 export const STALL_MS = 2000
+/** The kernel's buffers hide the progress of a slow link for seconds at a time. */
+const SLOW_LINK_STALL_MS = 45_000
 const CHECK_MS = 100
 const WAKES_PER_TURN = 64
 
@@ -67,6 +70,8 @@ export class ConnectionShare implements Sibling {
   bytes = 0
   /** For how long it has waited for its peer. Checks add to this time, so that a stall of this node does not count. */
   stalledMs = 0
+  /** The part of that wait in which its TCP connection could have taken more bytes. */
+  pausedMs = 0
   connection: Http2Connection | undefined
   sentBytesAtCheck = 0
 
@@ -91,14 +96,29 @@ export class ConnectionShare implements Sibling {
   update(): void {
     let bytes = 0
     for (const { heldBytes } of this.holders) bytes += heldBytes
-    if (bytes < this.bytes) this.stalledMs = 0
+    if (bytes < this.bytes) this.#endWait()
     this.budget.record(this, bytes)
+  }
+
+  /** Adds the time since the last check to its wait, or ends the wait if the peer owes it nothing. */
+  countWait(isAwaitingPeer: boolean): void {
+    if (!isAwaitingPeer) {
+      this.#endWait()
+      return
+    }
+    this.stalledMs = Math.max(0, this.stalledMs + CHECK_MS - takeExcusedMs(this))
+    if (!this.connection?.isFull()) this.pausedMs += CHECK_MS
   }
 
   /** Returns whether the connection may take bytes beyond its allowance. If not, its holders get `proceed` later. */
   mayGrow(): boolean {
     this.update()
     return this.budget.admits(this)
+  }
+
+  #endWait(): void {
+    this.stalledMs = 0
+    this.pausedMs = 0
   }
 }
 
@@ -124,6 +144,8 @@ export class ConnectionBudget {
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
   readonly #byAddress = new BytesByAddress()
+  /** What the crowded connections hold within the first floor, or have taken while memory was not short. */
+  #grantedCrowdedBytes = 0
   #isWakeScheduled = false
   readonly #check: SleepingTimer
 
@@ -184,6 +206,7 @@ export class ConnectionBudget {
     if (change === 0) return
     this.heldBytes += change
     this.#byAddress.change(share.address, countedBytes(bytes) - change, countedBytes(bytes))
+    this.#grantCrowdedBytes()
     this.isCongested = this.heldBytes > this.#queuesBytes
     if (bytes > ALLOWANCE_BYTES) this.#large.add(share)
     else this.#large.delete(share)
@@ -220,7 +243,14 @@ export class ConnectionBudget {
 
   /** The bytes that count against the floor of the connections that are not crowded. */
   get #secondFloorBytes(): number {
-    return this.heldBytes + this.#writeBytes - Math.min(FLOOR_BYTES, this.#byAddress.crowdedBytes)
+    return this.heldBytes + this.#writeBytes - this.#grantedCrowdedBytes
+  }
+
+  #grantCrowdedBytes(): void {
+    const { crowdedBytes } = this.#byAddress
+    const isLimited = crowdedBytes > FLOOR_BYTES && this.#isMemoryShort
+    const bytesMax = isLimited ? Math.max(FLOOR_BYTES, this.#grantedCrowdedBytes) : crowdedBytes
+    this.#grantedCrowdedBytes = Math.min(crowdedBytes, bytesMax)
   }
 
   /** Returns whether the connection need not queue, because only crowded connections lack room. */
@@ -295,15 +325,22 @@ export class ConnectionBudget {
     this.#overtaking = undefined
   }
 
+  /** Returns whether a connection lacks room that it could use at once. */
+  #isAnyHeldUp(): boolean {
+    if (this.#secondFloorBytes < FLOOR_BYTES) return false
+    return [...this.#waiting].some((share) => !this.#isCrowded(share) && !share.connection?.isFull())
+  }
+
   /** @returns whether further checks are needed */
   #checkProgress(): boolean {
     this.checkCount++
     let stalledBytes = 0
+    const isAnyHeldUp = this.#isAnyHeldUp()
     for (const share of this.#large) {
       share.update()
-      const awaitsPeer = !this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer)
-      share.stalledMs = awaitsPeer ? Math.max(0, share.stalledMs + CHECK_MS - takeExcusedMs(share)) : 0
-      if (share.stalledMs > STALL_MS && this.isOverdrawn) this.#cancel(share)
+      share.countWait(!this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer))
+      const limitMs = isAnyHeldUp || share.pausedMs > STALL_MS ? STALL_MS : SLOW_LINK_STALL_MS
+      if (share.stalledMs > limitMs && this.isOverdrawn) this.#cancel(share, limitMs)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
     if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
@@ -313,10 +350,10 @@ export class ConnectionBudget {
     return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
   }
 
-  #cancel(share: ConnectionShare): void {
+  #cancel(share: ConnectionShare, afterMs: number): void {
     const error = new CacheError(
       'OVERLOADED',
-      `the node is short of memory, and this connection has held ${share.bytes} bytes of it for ${STALL_MS} ms without sending or reading: look for a paused client or a slow link`,
+      `the node is short of memory, and this connection has held ${share.bytes} bytes of it for ${afterMs} ms without sending or reading: look for a paused client or a slow link`,
     )
     this.#ports.onCancelled(share.address, error)
     for (const holder of [...share.holders]) holder.cancel?.(error)

@@ -143,7 +143,13 @@ it('a connection whose own writes wait is not exempt from the floor', async () =
 })
 
 /** Returns how many of 20 streams are cancelled whose replies wait while their connection sends other bytes. */
-async function cancelledOn(isFull: boolean, kib: number, everyMs: number): Promise<number> {
+async function cancelledOn(
+  isFull: boolean,
+  kib: number,
+  everyMs: number,
+  { isOtherWaiting = true, forMs = 5 * STALL_MS } = {},
+): Promise<number> {
+  let cancelledCount = 0
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
   let sentBytes = 0
@@ -153,18 +159,22 @@ async function cancelledOn(isFull: boolean, kib: number, everyMs: number): Promi
       heldBytes: 1024 * KIB,
       awaitsPeer: true,
       proceed() {},
-      cancel: () => share.remove(stream),
+      cancel(): void {
+        cancelledCount++
+        share.remove(stream)
+      },
     }
     share.connection = { isFull: () => isFull, sentBytes: () => sentBytes }
     share.add(stream)
     share.update()
   }
-  for (let ms = 0; ms < 5 * STALL_MS; ms += everyMs) {
+  if (isOtherWaiting) connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {}).proceed()
+  for (let ms = 0; ms < forMs; ms += everyMs) {
     await time.advance(everyMs)
     sentBytes += kib * KIB
   }
   budget.close()
-  return 20 - budget.connectionCount
+  return cancelledCount
 }
 
 it.for([7, 130, 400, 1500])(
@@ -178,6 +188,18 @@ it('streams are cancelled if their connection has room for them, stands still or
   expect(await cancelledOn(false, 1000, 10)).toBe(13)
   expect(await cancelledOn(true, 0, 10)).toBe(13)
   expect(await cancelledOn(true, 1, 10)).toBe(13)
+})
+
+it.for([100, 3000, 20_000])(
+  'streams of a slow link that sends every %i ms stay while nobody else waits',
+  async (ms) => {
+    expect(await cancelledOn(true, 0.1 * ms, ms, { isOtherWaiting: false, forMs: 40_000 })).toBe(0)
+  },
+)
+
+it('paused streams and dead links are cancelled even if nobody else waits', async () => {
+  expect(await cancelledOn(false, 0, 100, { isOtherWaiting: false })).toBe(13)
+  expect(await cancelledOn(true, 0, 100, { isOtherWaiting: false, forMs: 46_000 })).toBe(13)
 })
 
 /** Opens streams that always have another reply. Their connection takes one reply every `everyMs`. */
@@ -260,5 +282,22 @@ it('a client has room in the same turn in which the streams of another connectio
   const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
   client.proceed()
   expect(client.heldBytes).toBe(50 * KIB)
+  budget.close()
+})
+
+it('a client has room although a slow connection took much before memory became short', async () => {
+  const time = new VirtualTime()
+  let isShort = false
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isShort })
+  multiplex(budget, time, 'slow', 900, 400)
+  const takenBytes = budget.heldBytes
+  expect(takenBytes).toBeGreaterThan(2 * FLOOR_BYTES)
+  isShort = true
+  const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
+  client.proceed()
+  expect(client.heldBytes).toBe(50 * KIB)
+  for (let at = 0; at < 100; at++) multiplex(budget, time, `later:${at}`, 900, 20)
+  await time.advance(STALL_MS)
+  expect(budget.heldBytes).toBeLessThan(takenBytes + FLOOR_BYTES + 60 * KIB)
   budget.close()
 })
