@@ -107,7 +107,7 @@ export class ConnectionShare implements Sibling {
       return
     }
     this.stalledMs = Math.max(0, this.stalledMs + CHECK_MS - takeExcusedMs(this))
-    if (!this.connection?.isFull()) this.pausedMs += CHECK_MS
+    this.pausedMs = Math.min(this.stalledMs, this.pausedMs + (this.connection?.isFull() ? 0 : CHECK_MS))
   }
 
   /** Returns whether the connection may take bytes beyond its allowance. If not, its holders get `proceed` later. */
@@ -127,6 +127,8 @@ export class ConnectionBudget {
   heldBytes = 0
   /** The bytes of published messages and of changes that wait for their receivers. */
   messageBytes = 0
+  /** The size of the replies that wait for plain gRPC streams. Here, a message counts for each of its streams. */
+  replyBytes = 0
   connectionCount = 0
   isCongested = false
   /** The number of checks for progress so far. They run every CHECK_MS while much waits. */
@@ -157,8 +159,12 @@ export class ConnectionBudget {
 
   /** How many bytes of messages may wait for all clients together. */
   get messageBytesMax(): number {
-    const { limitBytes } = this.#ports.memory
-    return this.#isMemoryShort ? FLOOR_BYTES : Math.max(MESSAGES_BYTES_MIN, limitBytes * MESSAGES_SHARE)
+    return this.#isMemoryShort ? FLOOR_BYTES : this.replyBytesMax
+  }
+
+  /** A shared message takes little memory while it waits, but each of its replies leaves garbage when it is sent. */
+  get replyBytesMax(): number {
+    return Math.max(MESSAGES_BYTES_MIN, this.#ports.memory.limitBytes * MESSAGES_SHARE)
   }
 
   /** How many bytes the node may produce for each connection at once, when all of them may ask at the same moment. */

@@ -8,8 +8,10 @@ import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel
 import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/services/cache-streams.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
-/** The limit of a stream while the messages of all clients have used up their budget. */
+/** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
 const STREAM_BYTES_GUARANTEED = 32 * 1024
+/** Streams take turns for room in the budget, so a short burst can queue up even for a reader that keeps pace. */
+const REPLIES_GUARANTEED = 3
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256
 
@@ -47,11 +49,13 @@ export class Outbox implements Holder {
   /** Whether the producer must stop adding replies. `add` does not enforce the limit itself. */
   get isFull(): boolean {
     const { budget } = this.#share
-    if (budget.messageBytes < budget.messageBytesMax) return this.#bytes >= STREAM_BYTES_MAX
+    const hasMemory = budget.messageBytes < budget.messageBytesMax
+    const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
+    if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
     const isWaiting = this.heldBytes > 0 || this.#state === 'awaiting-room'
     // Even a fast reader's reply waits briefly, so a reader lags only once the same reply has waited for two checks.
     const isLagging = isWaiting && budget.checkCount > this.#movedAtCheck + 1
-    if (isLagging && budget.isOverdrawn) return this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
+    if (isLagging && !hasMemory && budget.isOverdrawn) return this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
     // A reply that waits for room does not count, just as one that is being sent does not.
     const nextBytes = this.#state === 'awaiting-room' ? (this.#queue[0]?.bytes ?? 0) : 0
     return this.#bytes - nextBytes >= STREAM_BYTES_GUARANTEED
@@ -115,8 +119,11 @@ export class Outbox implements Holder {
   #count(content: Content, change: 1 | -1): void {
     const isAlone = content.queueCount === (change === 1 ? 0 : 1)
     content.queueCount += change
-    this.#bytes += change * (REPLY_OVERHEAD_BYTES + content.bytes)
-    this.#share.budget.messageBytes += change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))
+    const { budget } = this.#share
+    const bytes = change * (REPLY_OVERHEAD_BYTES + content.bytes)
+    this.#bytes += bytes
+    budget.replyBytes += bytes
+    budget.messageBytes += change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))
   }
 
   #hold(bytes: number): void {

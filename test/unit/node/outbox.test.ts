@@ -94,14 +94,32 @@ it('a message that waits for many streams counts once, until the last of them ha
   for (const outbox of outboxes) outbox.start({ started: {} })
   for (let count = 0; count < 3; count++) {
     const content = { bytes: 60_000, queueCount: 0 }
-    for (const outbox of outboxes) {
-      expect(outbox.isFull).toBe(false)
-      outbox.add(() => ({ gap: {} }), content)
-    }
+    for (const outbox of outboxes) outbox.add(() => ({ gap: {} }), content)
   }
+  expect(outboxes.filter(({ isFull }) => !isFull)).toEqual([])
   for (const outbox of outboxes.slice(1, 200)) outbox.close()
   for (const done of sent.splice(1)) done()
   expect(budget.messageBytes).toBe(3 * 60_000 + (3 + 200 * 2) * 256)
   while (sent.length > 0) sent.shift()?.()
-  expect(budget.messageBytes).toBe(0)
+  expect([budget.messageBytes, budget.replyBytes]).toEqual([0, 0])
+})
+
+it('slow streams that share their messages keep a place for a third one on an overdrawn node', async () => {
+  const time = new VirtualTime()
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+  const contents = [1, 2].map(() => ({ bytes: 60_000, queueCount: 0 }))
+  const outboxes = Array.from({ length: 500 }, () => {
+    const outbox = new Outbox(
+      (reply, done) => 'started' in reply && done(),
+      budget.open('client'),
+      () => {},
+    )
+    outbox.start({ started: {} })
+    for (const content of contents) outbox.add(() => ({ gap: {} }), content)
+    return outbox
+  })
+  await time.advance(1000)
+  expect(budget.isOverdrawn).toBe(true)
+  expect(outboxes.filter(({ isFull }) => isFull)).toEqual([])
+  budget.close()
 })
