@@ -12,6 +12,12 @@ const STREAM_BYTES_MAX = 1024 * 1024
 const STREAM_BYTES_GUARANTEED = 32 * 1024
 /** Streams take turns for room in the budget, so a short burst can queue up even for a reader that keeps pace. */
 const REPLIES_GUARANTEED = 3
+/**
+ * Even a fast reader's reply waits on a busy node, so a reader lags only once the same reply has waited for this many
+ * checks of the budget. The smaller number applies while the messages are far beyond their limit.
+ */
+const LAG_CHECKS = 10
+const LAG_CHECKS_MIN = 2
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256
 
@@ -37,6 +43,8 @@ export class Outbox implements Holder {
   #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
   /** The budget's `checkCount` when the stream last turned to its next reply. */
   #movedAtCheck = 0
+  /** The budget's `messageBytes` when the outbox was found full, unless it has sent a reply since. */
+  #fullAtBytes = -1
   #onEmpty: (() => void) | undefined
 
   constructor(send: StreamContext['send'], share: ConnectionShare, cancel: (error: CacheError) => void) {
@@ -48,13 +56,20 @@ export class Outbox implements Holder {
 
   /** Whether the producer must stop adding replies. `add` does not enforce the limit itself. */
   get isFull(): boolean {
+    // A burst to many paused streams asks millions of times, while nothing changes.
+    const { messageBytes } = this.#share.budget
+    if (messageBytes !== this.#fullAtBytes) this.#fullAtBytes = this.#isAtLimit() ? messageBytes : -1
+    return this.#fullAtBytes >= 0
+  }
+
+  #isAtLimit(): boolean {
     const { budget } = this.#share
     const hasMemory = budget.messageBytes < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
     if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
     const isWaiting = this.heldBytes > 0 || this.#state === 'awaiting-room'
-    // Even a fast reader's reply waits briefly, so a reader lags only once the same reply has waited for two checks.
-    const isLagging = isWaiting && budget.checkCount > this.#movedAtCheck + 1
+    const lagChecks = budget.messageBytes < 2 * budget.replyBytesMax ? LAG_CHECKS : LAG_CHECKS_MIN
+    const isLagging = isWaiting && budget.checkCount >= this.#movedAtCheck + lagChecks
     if (isLagging && !hasMemory && budget.isOverdrawn) return this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
     // A reply that waits for room does not count, just as one that is being sent does not.
     const nextBytes = this.#state === 'awaiting-room' ? (this.#queue[0]?.bytes ?? 0) : 0
@@ -101,6 +116,7 @@ export class Outbox implements Holder {
   readonly #sendNext = (): void => {
     if (this.#state === 'closed') return
     this.#movedAtCheck = this.#share.budget.checkCount
+    this.#fullAtBytes = -1
     this.#hold(0)
     const [next] = this.#queue
     if (next === undefined || (next.bytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {

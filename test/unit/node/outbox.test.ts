@@ -34,12 +34,17 @@ it('queued replies are limited to 1 MiB per slow reader and about 16 MiB in tota
   expect(budget.messageBytes).toBe(0)
 })
 
-it.for([10_000, 60_000])(
-  'on an overdrawn node, a stream may queue a burst of %i-byte replies, unless it has been waiting for its reader',
-  async (bytes) => {
+it.for([
+  { bytes: 10_000, readerCount: 9, lagMs: 1000 },
+  { bytes: 60_000, readerCount: 9, lagMs: 1000 },
+  { bytes: 10_000, readerCount: 800, lagMs: 200 },
+  { bytes: 60_000, readerCount: 800, lagMs: 200 },
+])(
+  'beside $readerCount paused readers, a stream may queue a burst of $bytes-byte replies until it has waited $lagMs ms',
+  async ({ bytes, readerCount, lagMs }) => {
     const time = new VirtualTime()
     const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
-    for (let count = 0; count < 9; count++) filled(budget)
+    for (let count = 0; count < readerCount; count++) filled(budget)
     const paused = budget.open('paused')
     paused.add({ heldBytes: 20_000, proceed() {} })
     paused.update()
@@ -54,8 +59,9 @@ it.for([10_000, 60_000])(
     sent.shift()?.()
     await time.advance(1000)
     for (let queued = 0; queued < 20_000; queued += bytes) outbox.add(() => ({ gap: {} }), bytes)
+    await time.advance(lagMs - 100)
     expect(outbox.isFull).toBe(false)
-    await time.advance(200)
+    await time.advance(100)
     expect(outbox.isFull).toBe(true)
     budget.close()
   },
