@@ -8,7 +8,7 @@ import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release
 import { THIS_BUILD } from '../../harness/processes.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
-const ADDRESS = '127.0.0.1:26160'
+const ADDRESS = '127.0.0.1:26190'
 
 /** Writes values of several sizes under the client's name, and prints which clients' values it reads back intact. */
 const PROGRAM = `
