@@ -11,7 +11,8 @@
  *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
  *   while the connection's own writes fit into its allowance.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
- *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake.
+ *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake. It need not queue again
+ *   as long as that state lasts.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
  *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps another one waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
@@ -59,6 +60,8 @@ export const STALL_MS = 2000
 /** The kernel's buffers hide the progress of a slow link for seconds at a time. */
 const SLOW_LINK_STALL_MS = 45_000
 const CHECK_MS = 100
+/** Overtakers keep their right for this many checks without a stall, in which the next paused connections take over. */
+const OVERTAKE_CHECKS = 5
 const WAKES_PER_TURN = 64
 
 /** One connection's part of the budget. */
@@ -141,8 +144,10 @@ export class ConnectionBudget {
   readonly #waiting = new Set<ConnectionShare>()
   /** The connection that has been told to proceed, and so does not queue behind the others. */
   #proceeding: ConnectionShare | undefined
-  /** The connection that may grow although stalled ones hold the budget. */
-  #overtaking: ConnectionShare | undefined
+  /** The connections that have overtaken the queue, and may grow although stalled ones hold the budget. */
+  readonly #overtakers = new Set<ConnectionShare>()
+  /** The last check at which stalled connections held the budget. */
+  #stalledAtCheck = 0
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
   readonly #byAddress = new BytesByAddress()
@@ -221,7 +226,7 @@ export class ConnectionBudget {
   }
 
   admits(share: ConnectionShare): boolean {
-    if (share === this.#overtaking) return true
+    if (this.#overtakers.has(share) && this.#hasRoomForOvertakers) return true
     const isNext =
       this.#waiting.size === 0 ||
       share === this.#proceeding ||
@@ -238,6 +243,10 @@ export class ConnectionBudget {
   /** A crowd can fill its connections within one turn of the event loop, and so before the next sample of the memory. */
   get #isMemoryShort(): boolean {
     return this.#ports.memory.isReserveLow(this.heldBytes + this.#writeBytes)
+  }
+
+  get #hasRoomForOvertakers(): boolean {
+    return this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES
   }
 
   #hasRoomFor(share: ConnectionShare): boolean {
@@ -277,6 +286,7 @@ export class ConnectionBudget {
 
   #forget(share: ConnectionShare): void {
     this.#waiting.delete(share)
+    this.#overtakers.delete(share)
     if (share === this.#exempt) this.#exempt = undefined
   }
 
@@ -326,9 +336,10 @@ export class ConnectionBudget {
    * a client that has asked since then is probably not part of it.
    */
   #letNewestOvertake(): void {
-    this.#overtaking = [...this.#waiting].findLast((share) => !this.#isCrowded(share))
-    if (this.#overtaking !== undefined) this.#proceed(this.#overtaking)
-    this.#overtaking = undefined
+    const newest = [...this.#waiting].findLast((share) => !this.#isCrowded(share))
+    if (newest === undefined) return
+    this.#overtakers.add(newest)
+    this.#proceed(newest)
   }
 
   /** Returns whether a connection lacks room that it could use at once. */
@@ -349,11 +360,15 @@ export class ConnectionBudget {
       if (share.stalledMs > limitMs && this.isOverdrawn) this.#cancel(share, limitMs)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
-    if (stalledBytes >= FLOOR_BYTES / 2 && this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES)
-      this.#letNewestOvertake()
+    if (stalledBytes >= FLOOR_BYTES / 2) {
+      this.#stalledAtCheck = this.checkCount
+      if (this.#hasRoomForOvertakers) this.#letNewestOvertake()
+    }
+    const needsChecks = this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
+    if (!needsChecks || this.checkCount > this.#stalledAtCheck + OVERTAKE_CHECKS) this.#overtakers.clear()
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
-    return this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
+    return needsChecks
   }
 
   #cancel(share: ConnectionShare, afterMs: number): void {

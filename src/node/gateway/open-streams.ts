@@ -69,11 +69,11 @@ export class OpenStreams {
       this.#recentChanges += count - recentChanges
       recentChanges = count
     }
-    const send: StreamContext['send'] = (reply, onSent) => {
+    const send: StreamContext['send'] = (reply, onSent, encoding) => {
       this.#checkCredentials(caller, controller)
       if (signal.aborted) return
       if ('change' in reply) setRecentChanges(recentChanges + 1)
-      call.send(reply, onSent)
+      call.send(reply, onSent, encoding)
     }
     const share = this.#ports.connections.open(caller.address)
     share.connection = call.connection

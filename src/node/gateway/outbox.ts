@@ -1,11 +1,19 @@
 /**
  * Queues the replies of one gRPC stream, and hands them to the connection one at a time. A reply is built only when it
  * is sent, because its value may be much larger once it is decompressed.
+ *
+ * Streams that send the same message at the same time share its encoded reply. The first of them holds its bytes in the
+ * budget, and the others need no room, so that a crowd of paused streams cannot keep the readers of their channel waiting.
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
-import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/services/cache-streams.ts'
+import type {
+  SharedEncoding,
+  StreamContext,
+  SubscribeReply,
+  WatchReply,
+} from '../../wire/services/cache-streams.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
@@ -23,21 +31,36 @@ const REPLY_OVERHEAD_BYTES = 256
 
 type MakeReply = () => SubscribeReply | WatchReply
 
-/** The key or channel and the value of a reply. The budget counts them once, however many streams share this object. */
+/** The key or channel and the value of a reply. Streams that share this object get the same reply, which counts once. */
 export interface Content {
   readonly bytes: number
   /** The number of outboxes in which it waits. */
   queueCount: number
+  /** Exists while at least one stream is sending the reply. */
+  sending?: SharedReply | undefined
+}
+
+interface SharedReply extends SharedEncoding {
+  readonly reply: SubscribeReply | WatchReply
+  readonly senders: Set<Outbox>
+}
+
+interface Queued {
+  readonly make: MakeReply
+  readonly bytes: number
+  readonly content: Content
+  readonly isShared: boolean
 }
 
 export class Outbox implements Holder {
-  /** The size of the reply that the connection has not taken yet. */
+  /** The size of the reply that the connection has not taken yet, unless another stream holds that reply. */
   heldBytes = 0
   readonly awaitsPeer = true
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
   readonly #share: ConnectionShare
-  readonly #queue: { readonly make: MakeReply; readonly bytes: number; readonly content: Content }[] = []
+  readonly #queue: Queued[] = []
+  #sending: Queued | undefined
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
   #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
@@ -67,10 +90,11 @@ export class Outbox implements Holder {
     const hasMemory = budget.messageBytes < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
     if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
-    const isWaiting = this.heldBytes > 0 || this.#state === 'awaiting-room'
+    const sendingBytes = this.#sending?.bytes ?? 0
+    const isWaiting = sendingBytes > 0 || this.#state === 'awaiting-room'
     const lagChecks = budget.messageBytes < 2 * budget.replyBytesMax ? LAG_CHECKS : LAG_CHECKS_MIN
     const isLagging = isWaiting && budget.checkCount >= this.#movedAtCheck + lagChecks
-    if (isLagging && !hasMemory && budget.isOverdrawn) return this.#bytes + this.heldBytes >= ALLOWANCE_BYTES
+    if (isLagging && !hasMemory && budget.isOverdrawn) return this.#bytes + sendingBytes >= ALLOWANCE_BYTES
     // A reply that waits for room does not count, just as one that is being sent does not.
     const nextBytes = this.#state === 'awaiting-room' ? (this.#queue[0]?.bytes ?? 0) : 0
     return this.#bytes - nextBytes >= STREAM_BYTES_GUARANTEED
@@ -83,9 +107,9 @@ export class Outbox implements Holder {
   /** @param make must not throw */
   add(make: MakeReply, contentOrBytes: Content | number = 0): void {
     if (this.#state === 'closed') return
-    const content =
-      typeof contentOrBytes === 'number' ? { bytes: contentOrBytes, queueCount: 0 } : contentOrBytes
-    this.#queue.push({ make, bytes: REPLY_OVERHEAD_BYTES + content.bytes, content })
+    const isShared = typeof contentOrBytes !== 'number'
+    const content = isShared ? contentOrBytes : { bytes: contentOrBytes, queueCount: 0 }
+    this.#queue.push({ make, bytes: REPLY_OVERHEAD_BYTES + content.bytes, content, isShared })
     this.#count(content, 1)
     if (this.#state === 'idle') this.#sendNext()
   }
@@ -109,6 +133,7 @@ export class Outbox implements Holder {
   close(): void {
     this.#state = 'closed'
     for (const { content } of this.#queue.splice(0)) this.#count(content, -1)
+    this.#finishSending()
     this.#share.remove(this)
     this.#onEmpty?.()
   }
@@ -117,18 +142,44 @@ export class Outbox implements Holder {
     if (this.#state === 'closed') return
     this.#movedAtCheck = this.#share.budget.checkCount
     this.#fullAtBytes = -1
-    this.#hold(0)
+    this.#finishSending()
     const [next] = this.#queue
-    if (next === undefined || (next.bytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {
+    const heldBytes = next === undefined ? 0 : this.#bytesToHold(next)
+    if (next === undefined || (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {
       this.#state = next === undefined ? 'idle' : 'awaiting-room'
       return
     }
     this.#state = 'sending'
     this.#queue.shift()
-    this.#hold(next.bytes)
+    this.#sending = next
+    this.#hold(heldBytes)
     this.#count(next.content, -1)
     if (this.#queue.length === 0) this.#onEmpty?.()
-    this.#send(next.make(), this.#sendNext)
+    if (next.isShared) {
+      next.content.sending ??= { reply: next.make(), bytes: undefined, senders: new Set() }
+      const { sending } = next.content
+      sending.senders.add(this)
+      this.#send(sending.reply, this.#sendNext, sending)
+    } else this.#send(next.make(), this.#sendNext)
+  }
+
+  /** A full connection gets no reply for free, because TLS may keep an encrypted copy for it. */
+  #bytesToHold({ bytes, content }: Queued): number {
+    const isFree = bytes > ALLOWANCE_BYTES && content.sending && !this.#share.connection?.isFull()
+    return isFree ? 0 : bytes
+  }
+
+  /** Gives up the reply that was being sent. If other streams still send it, the first of them holds it from now on. */
+  #finishSending(): void {
+    const sent = this.#sending
+    this.#sending = undefined
+    this.#hold(0)
+    const senders = sent?.content.sending?.senders
+    if (sent === undefined || senders === undefined) return
+    senders.delete(this)
+    const [heir] = senders
+    if (heir === undefined) sent.content.sending = undefined
+    else heir.#hold(sent.bytes)
   }
 
   /** Counts a reply that enters the queue, or one that leaves it. */

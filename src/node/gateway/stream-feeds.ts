@@ -59,6 +59,7 @@ const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTyp
 }
 
 interface Subscriber extends SharingSubscriber {
+  readonly acceptsLz4: boolean
   onMessage(raw: RawValue, channel: string, content: Content): void
 }
 
@@ -95,7 +96,7 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
     }, content)
   }
   const name = nameOrPattern(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
-  await share(name, { onMessage, interrupted: reportGap }, ports)
+  await share(name, { acceptsLz4: request.acceptLz4, onMessage, interrupted: reportGap }, ports)
 }
 
 /** Starts the stream once the subscriber is registered, and removes the subscriber when the stream ends. */
@@ -135,8 +136,11 @@ function deliverer(
   return (subscribers, raw, channel) => {
     // Each subscription gets a frame of its own, also if the message is then dropped.
     noteAllocated(raw.bytes.length)
-    const content: Content = { bytes: channel.length + raw.bytes.length, queueCount: 0 }
-    for (const one of subscribers) one.onMessage(raw, channel, content)
+    const bytes = channel.length + raw.bytes.length
+    // Streams that accept compressed values may get a different reply.
+    const asStored: Content = { bytes, queueCount: 0 }
+    const expanded: Content = { bytes, queueCount: 0 }
+    for (const one of subscribers) one.onMessage(raw, channel, one.acceptsLz4 ? asStored : expanded)
   }
 }
 

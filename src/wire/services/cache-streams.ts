@@ -42,12 +42,17 @@ export interface StreamRequests {
   watch: WatchRequest
 }
 
+/** Keeps the encoded form of a reply that several streams send, so that all of them write the same buffer. */
+export interface SharedEncoding {
+  bytes: Uint8Array | undefined
+}
+
 export interface StreamContext extends CallContext {
   /**
    * Sends a reply, and calls `sent` once the connection has accepted it. If the client stops reading, `sent` is never
-   * called.
+   * called. The first reply of a stream cannot have a shared encoding.
    */
-  send(reply: SubscribeReply | WatchReply, sent: () => void): void
+  send(reply: SubscribeReply | WatchReply, sent: () => void, encoding?: SharedEncoding): void
   readonly connection: Http2Connection
   /** Ends the call at once, and drops the reply that waits for the client. */
   reset(): void

@@ -301,3 +301,39 @@ it('a client has room although a slow connection took much before memory became 
   expect(budget.heldBytes).toBeLessThan(takenBytes + FLOOR_BYTES + 60 * KIB)
   budget.close()
 })
+
+it.for([1, 5])(
+  '%i active clients keep their pace while a paused crowd waits to be cancelled',
+  async (count) => {
+    const time = new VirtualTime()
+    const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+    for (let at = 0; at < 1000; at++)
+      connect({ count: 1, stepsKib: [40], peerMs: 'paused' }, budget, time, () => {}).proceed()
+    const clients = Array.from({ length: count }, (_, at) => {
+      const share = budget.open(`active:${at}`)
+      const client = {
+        heldBytes: 0,
+        callCount: 0,
+        proceed(): void {
+          if (!share.mayGrow()) return
+          client.heldBytes = 40 * KIB
+          share.update()
+          time.after(10, () => {
+            client.callCount++
+            client.heldBytes = 0
+            client.proceed()
+          })
+        },
+      }
+      share.add(client)
+      client.proceed()
+      return client
+    })
+    await time.advance(1000)
+    const before = clients.map(({ callCount }) => callCount)
+    await time.advance(2 * STALL_MS)
+    expect(clients.map(({ callCount }, at) => callCount - (before[at] ?? 0))).toEqual(before.map(() => 400))
+    expect(budget.heldBytes).toBeLessThan(2 * FLOOR_BYTES)
+    budget.close()
+  },
+)

@@ -1,5 +1,6 @@
 /** Tests the memory limits for replies that are queued for slow readers of the Subscribe and Watch streams. */
 
+import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type ConnectionBudget, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
@@ -115,9 +116,11 @@ it('slow streams that share their messages keep a place for a third one on an ov
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
   const contents = [1, 2].map(() => ({ bytes: 60_000, queueCount: 0 }))
   const outboxes = Array.from({ length: 500 }, () => {
+    const share = budget.open('client')
+    share.connection = { isFull: () => true, sentBytes: () => 0 }
     const outbox = new Outbox(
       (reply, done) => 'started' in reply && done(),
-      budget.open('client'),
+      share,
       () => {},
     )
     outbox.start({ started: {} })
@@ -128,4 +131,58 @@ it('slow streams that share their messages keep a place for a third one on an ov
   expect(budget.isOverdrawn).toBe(true)
   expect(outboxes.filter(({ isFull }) => isFull)).toEqual([])
   budget.close()
+})
+
+it('readers get every message at once, however many streams on other connections pause', () => {
+  const streams = fc.array(fc.constantFrom(0, 1, 17, Number.POSITIVE_INFINITY), {
+    minLength: 500,
+    maxLength: 1000,
+  })
+  const property = fc.property(streams, fc.constantFrom(100, 20_000, 60_000), (pauses, bytes) => {
+    const budget = budgetOf(new VirtualTime(), { limitBytes: 2 ** 28, isReserveLow: () => true })
+    const readers = pauses.map((pausesAfter) => {
+      const reader = { pausesAfter, count: 0 }
+      const send = (reply: object, done: () => void) => {
+        if ('started' in reply || reader.count++ < pausesAfter) done()
+      }
+      const outbox = new Outbox(send, budget.open('client'), () => {})
+      outbox.start({ started: {} })
+      return { reader, outbox }
+    })
+    for (let count = 0; count < 20; count++) {
+      const content = { bytes, queueCount: 0 }
+      for (const { outbox } of readers) if (!outbox.isFull) outbox.add(() => ({ gap: {} }), content)
+    }
+    expect(readers.filter(({ reader }) => reader.count !== Math.min(20, reader.pausesAfter + 1))).toEqual([])
+    expect(budget.heldBytes).toBeLessThanOrEqual(3 * (bytes + 256))
+    for (const { outbox } of readers) outbox.close()
+    expect([budget.heldBytes, budget.messageBytes, budget.replyBytes]).toEqual([0, 0, 0])
+  })
+  fc.assert(property, { numRuns: 10 })
+})
+
+it('a reply that many streams send is built once, and counts until the last of them has finished', () => {
+  const property = fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }), (order) => {
+    const budget = budgetOf()
+    const content = { bytes: 60_000, queueCount: 0 }
+    let builtCount = 0
+    const finishers = order.map((_, at) => {
+      let sent = () => {}
+      const outbox = new Outbox(
+        (_, done) => (sent = done),
+        budget.open('client'),
+        () => {},
+      )
+      outbox.start({ started: {} })
+      sent()
+      outbox.add(() => ({ gap: { number: ++builtCount } }), content)
+      return at % 2 === 0 ? sent : () => outbox.close()
+    })
+    for (const at of order) {
+      expect(budget.heldBytes).toBe(60_256)
+      finishers[at]?.()
+    }
+    expect([builtCount, budget.heldBytes]).toEqual([1, 0])
+  })
+  fc.assert(property)
 })

@@ -3,10 +3,12 @@
  * unary-service.ts.
  */
 
-import type { ServerWritableStream, UntypedServiceImplementation } from '@grpc/grpc-js'
+import type { ServerHttp2Stream } from 'node:http2'
+import type { ServerWritableStream, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Caller } from '../../../security/audited-admin.ts'
 import type { CacheStreams, StreamContext, StreamRequests } from '../../../wire/services/cache-streams.ts'
+import { PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { connectionOf, reset } from './call-transfer.ts'
 import { streamOf } from './http2-server.ts'
@@ -15,8 +17,20 @@ import { contextOf, statusOf } from './unary-service.ts'
 /** The maximum number of open Subscribe and Watch streams. */
 const STREAMS_MAX = 1024
 
-export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): UntypedServiceImplementation {
+export function streamMethods(
+  streams: CacheStreams<Caller>,
+  definition: ServiceDefinition,
+  ports: CallPorts,
+): UntypedServiceImplementation {
   let open = 0
+
+  /** Only the replies of Subscribe are shared, because each Watch stream has its own cursor. */
+  function encode(reply: object): Uint8Array {
+    const message = (definition.Subscribe as ServiceDefinition[string]).responseSerialize(reply)
+    const bytes = Buffer.allocUnsafe(PREFIX_BYTES + message.length)
+    writeMessage(bytes, 0, message, 0)
+    return bytes
+  }
 
   async function serve<Method extends keyof StreamRequests>(
     method: Method,
@@ -29,11 +43,18 @@ export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): 
       )
     open++
     try {
+      const stream = streamOf(call)
       const context: StreamContext = {
         ...contextOf(call),
-        send: (reply, sent) => call.write(reply, sent),
-        connection: connectionOf(streamOf(call)),
-        reset: () => reset(streamOf(call)),
+        send(reply, sent, encoding) {
+          if (encoding === undefined) call.write(reply, sent)
+          else {
+            encoding.bytes ??= encode(reply)
+            writeShared(stream, encoding.bytes, sent)
+          }
+        },
+        connection: connectionOf(stream),
+        reset: () => reset(stream),
       }
       await streams(method, call.request, context, await callerOf(call, 'client.called', ports))
     } finally {
@@ -51,4 +72,9 @@ export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): 
       })
     }
   return { subscribe: handler('subscribe'), watch: handler('watch') }
+}
+
+/** Bypasses grpc-js, which would copy the bytes for each stream. It has sent the headers with the first reply. */
+function writeShared(stream: ServerHttp2Stream, bytes: Uint8Array, sent: () => void): void {
+  if (stream.writable && !stream.closed) stream.write(bytes, (error) => error || sent())
 }
