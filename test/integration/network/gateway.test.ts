@@ -504,6 +504,22 @@ describe('refusals', () => {
   })
 })
 
+it('streams that share a message each get it whole, and compressed only if they accept that', async () => {
+  const accepts = [true, false, true, false]
+  const streams = await Promise.all(
+    accepts.map((acceptLz4) => a.open('Subscribe', { channel: 'shared', acceptLz4 })),
+  )
+  for (const letter of 'xyz') {
+    const data = Buffer.alloc(50_000, letter)
+    await cache.publish('shared', data)
+    const values = await Promise.all(streams.map(async (stream) => (await stream.next()).message.value))
+    expect(values.map(({ lz4 }) => lz4)).toEqual(accepts)
+    expect(values.map((value) => data.equals(value.data))).toEqual([false, true, false, true])
+    expect(values[0]).toEqual(values[2])
+  }
+  for (const stream of streams) stream[Symbol.dispose]()
+})
+
 it('a node refuses excess streams and lock requests, but still serves other calls on the same connection', async () => {
   const many = <T>(start: (i: number) => T): T[] => Array.from({ length: 1024 }, (_, i) => start(i))
   const stub = stubWith(await tokenOf('web'))

@@ -19,14 +19,14 @@ const STREAMS_MAX = 1024
 
 export function streamMethods(
   streams: CacheStreams<Caller>,
-  definition: ServiceDefinition,
+  { Subscribe: subscribe }: ServiceDefinition,
   ports: CallPorts,
 ): UntypedServiceImplementation {
   let open = 0
 
   /** Only the replies of Subscribe are shared, because each Watch stream has its own cursor. */
   function encode(reply: object): Uint8Array {
-    const message = (definition.Subscribe as ServiceDefinition[string]).responseSerialize(reply)
+    const message = (subscribe as ServiceDefinition[string]).responseSerialize(reply)
     const bytes = Buffer.allocUnsafe(PREFIX_BYTES + message.length)
     writeMessage(bytes, 0, message, 0)
     return bytes
