@@ -13,6 +13,8 @@
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
  *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake. It need not queue again
  *   as long as that state lasts.
+ * - The streams of Subscribe and Watch are *feeds*, which get replies without asking, and so may all be paused. While they
+ *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
  *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps another one waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
@@ -76,6 +78,8 @@ export class ConnectionShare implements Sibling {
   /** The part of that wait in which its TCP connection could have taken more bytes. */
   pausedMs = 0
   connection: Http2Connection | undefined
+  /** Must be set before the connection holds anything. */
+  isFeed = false
   sentBytesAtCheck = 0
 
   constructor(budget: ConnectionBudget, address: string) {
@@ -138,6 +142,8 @@ export class ConnectionBudget {
   checkCount = 0
   /** The memory of the writes that wait for their replicas. They leave without the help of any client. */
   #writeBytes = 0
+  /** The part of `heldBytes` that feeds hold. */
+  #feedBytes = 0
   readonly #ports: ConnectionBudgetPorts
   readonly #queuesBytes: number
   readonly #large = new Set<ConnectionShare>()
@@ -216,6 +222,7 @@ export class ConnectionBudget {
     if (share.holders.length === 0) this.#forget(share)
     if (change === 0) return
     this.heldBytes += change
+    if (share.isFeed) this.#feedBytes += change
     this.#byAddress.change(share.address, countedBytes(bytes) - change, countedBytes(bytes))
     this.#grantCrowdedBytes()
     this.isCongested = this.heldBytes > this.#queuesBytes
@@ -227,6 +234,7 @@ export class ConnectionBudget {
 
   admits(share: ConnectionShare): boolean {
     if (this.#overtakers.has(share) && this.#hasRoomForOvertakers) return true
+    if (!share.isFeed && this.#hasRoomBesideFeeds) return true
     const isNext =
       this.#waiting.size === 0 ||
       share === this.#proceeding ||
@@ -247,6 +255,11 @@ export class ConnectionBudget {
 
   get #hasRoomForOvertakers(): boolean {
     return this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES
+  }
+
+  get #hasRoomBesideFeeds(): boolean {
+    const otherBytes = this.heldBytes + this.#writeBytes - this.#feedBytes
+    return this.#feedBytes >= FLOOR_BYTES / 2 && otherBytes < FLOOR_BYTES / 2
   }
 
   #hasRoomFor(share: ConnectionShare): boolean {
@@ -309,6 +322,8 @@ export class ConnectionBudget {
   }
 
   #wake(): void {
+    for (const share of this.#hasRoomBesideFeeds ? [...this.#waiting] : [])
+      if (!share.isFeed && this.#hasRoomBesideFeeds) this.#proceed(share)
     for (let left = Math.min(WAKES_PER_TURN, this.#waiting.size); left > 0; left--) {
       let next: ConnectionShare | undefined
       for (const share of this.#waiting) if (next === undefined || this.#goesBefore(share, next)) next = share

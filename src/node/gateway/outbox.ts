@@ -47,7 +47,8 @@ interface SharedReply extends SharedEncoding {
 
 interface Queued {
   readonly make: MakeReply
-  readonly bytes: number
+  /** The size of the reply once it is built. */
+  readonly builtBytes: number
   readonly content: Content
   readonly isShared: boolean
 }
@@ -74,6 +75,7 @@ export class Outbox implements Holder {
     this.#send = send
     this.cancel = cancel
     this.#share = share
+    share.isFeed = true
     share.add(this)
   }
 
@@ -90,13 +92,13 @@ export class Outbox implements Holder {
     const hasMemory = budget.messageBytes < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
     if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
-    const sendingBytes = this.#sending?.bytes ?? 0
+    const sendingBytes = storedBytes(this.#sending)
     const isWaiting = sendingBytes > 0 || this.#state === 'awaiting-room'
     const lagChecks = budget.messageBytes < 2 * budget.replyBytesMax ? LAG_CHECKS : LAG_CHECKS_MIN
     const isLagging = isWaiting && budget.checkCount >= this.#movedAtCheck + lagChecks
     if (isLagging && !hasMemory && budget.isOverdrawn) return this.#bytes + sendingBytes >= ALLOWANCE_BYTES
     // A reply that waits for room does not count, just as one that is being sent does not.
-    const nextBytes = this.#state === 'awaiting-room' ? (this.#queue[0]?.bytes ?? 0) : 0
+    const nextBytes = this.#state === 'awaiting-room' ? storedBytes(this.#queue[0]) : 0
     return this.#bytes - nextBytes >= STREAM_BYTES_GUARANTEED
   }
 
@@ -104,12 +106,20 @@ export class Outbox implements Holder {
     if (this.#state === 'awaiting-room') this.#sendNext()
   }
 
-  /** @param make must not throw */
-  add(make: MakeReply, contentOrBytes: Content | number = 0): void {
+  /**
+   * @param make must not throw
+   * @param growthBytes how much larger the value becomes when `make` decompresses it
+   */
+  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0): void {
     if (this.#state === 'closed') return
     const isShared = typeof contentOrBytes !== 'number'
     const content = isShared ? contentOrBytes : { bytes: contentOrBytes, queueCount: 0 }
-    this.#queue.push({ make, bytes: REPLY_OVERHEAD_BYTES + content.bytes, content, isShared })
+    this.#queue.push({
+      make,
+      builtBytes: REPLY_OVERHEAD_BYTES + content.bytes + growthBytes,
+      content,
+      isShared,
+    })
     this.#count(content, 1)
     if (this.#state === 'idle') this.#sendNext()
   }
@@ -164,9 +174,9 @@ export class Outbox implements Holder {
   }
 
   /** A full connection gets no reply for free, because TLS may keep an encrypted copy for it. */
-  #bytesToHold({ bytes, content }: Queued): number {
-    const isFree = bytes > ALLOWANCE_BYTES && content.sending && !this.#share.connection?.isFull()
-    return isFree ? 0 : bytes
+  #bytesToHold({ builtBytes, content }: Queued): number {
+    const isFree = builtBytes > ALLOWANCE_BYTES && content.sending && !this.#share.connection?.isFull()
+    return isFree ? 0 : builtBytes
   }
 
   /** Gives up the reply that was being sent. If other streams still send it, the first of them holds it from now on. */
@@ -179,7 +189,7 @@ export class Outbox implements Holder {
     senders.delete(this)
     const [heir] = senders
     if (heir === undefined) sent.content.sending = undefined
-    else heir.#hold(sent.bytes)
+    else heir.#hold(sent.builtBytes)
   }
 
   /** Counts a reply that enters the queue, or one that leaves it. */
@@ -197,4 +207,8 @@ export class Outbox implements Holder {
     this.heldBytes = bytes
     this.#share.update()
   }
+}
+
+function storedBytes(queued: Queued | undefined): number {
+  return queued === undefined ? 0 : REPLY_OVERHEAD_BYTES + queued.content.bytes
 }

@@ -23,7 +23,7 @@ import type { ValueMessage } from '../../wire/services/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
 import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
 import type { Content, Outbox } from './outbox.ts'
-import { valueMessage } from './value-message.ts'
+import { messageBytes, valueMessage } from './value-message.ts'
 
 export interface FeedPorts {
   readonly client: CacheClient<RawValue>
@@ -90,10 +90,14 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
       return
     }
     trailingGap = undefined
-    outbox.add(() => {
-      const value = tryValueMessage(raw, request.acceptLz4, ports.valueBytesMax)
-      return value === undefined ? { gap: {} } : { message: { channel, value } }
-    }, content)
+    outbox.add(
+      () => {
+        const value = tryValueMessage(raw, request.acceptLz4, ports.valueBytesMax)
+        return value === undefined ? { gap: {} } : { message: { channel, value } }
+      },
+      content,
+      growthBytes(raw, request.acceptLz4, ports.valueBytesMax),
+    )
   }
   const name = nameOrPattern(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
   await share(name, { acceptsLz4: request.acceptLz4, onMessage, interrupted: reportGap }, ports)
@@ -160,11 +164,12 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
     ;(changes as OpenWatch).onPermissionDenied = ports.fail
     let isPausing = false
     for await (const change of changes) {
-      const bytes =
-        change.type === 'missed' ? 0 : change.key.length + (valueOfChange(change)?.bytes.length ?? 0)
+      const raw = valueOfChange(change)
+      const bytes = change.type === 'missed' ? 0 : change.key.length + (raw?.bytes.length ?? 0)
       outbox.add(
         () => watchReply(change, request.acceptLz4, ports.valueBytesMax),
         bytes + CHANGE_OVERHEAD_BYTES,
+        raw && growthBytes(raw, request.acceptLz4, ports.valueBytesMax),
       )
       if (isPausing || !outbox.isFull) continue
       isPausing = true
@@ -204,6 +209,16 @@ function tryValueMessage(raw: RawValue, acceptLz4: boolean, valueBytesMax: numbe
     return valueMessage(raw, acceptLz4, valueBytesMax)
   } catch {
     return undefined
+  }
+}
+
+/** Returns how many bytes decompression adds. A value that `tryValueMessage` cannot convert adds none. */
+function growthBytes(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): number {
+  try {
+    const bytes = messageBytes(raw, acceptLz4)
+    return bytes > valueBytesMax ? 0 : Math.max(0, bytes - raw.bytes.length)
+  } catch {
+    return 0
   }
 }
 

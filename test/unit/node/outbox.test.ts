@@ -186,3 +186,65 @@ it('a reply that many streams send is built once, and counts until the last of t
   })
   fc.assert(property)
 })
+
+it('a reply counts at its expanded size while it is sent, and at its stored size while it waits', () => {
+  const budget = budgetOf()
+  const outbox = new Outbox(
+    (reply, done) => 'started' in reply && done(),
+    budget.open('client'),
+    () => {},
+  )
+  outbox.start({ started: {} })
+  for (let count = 0; count < 3; count++) outbox.add(() => ({ gap: {} }), 8000, 992_000)
+  expect([budget.heldBytes, budget.messageBytes, outbox.isFull]).toEqual([1_000_256, 2 * 8256, false])
+})
+
+it('calls do not wait behind paused streams, whenever they ask and whatever those have taken', async () => {
+  const counts = fc.array(fc.integer({ min: 0, max: 500 }), { minLength: 3, maxLength: 3 })
+  const property = fc.asyncProperty(counts, async ([early = 0, before = 0, after = 0]) => {
+    const time = new VirtualTime()
+    let isShort = false
+    const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isShort })
+    function pause(count: number): void {
+      for (let at = 0; at < count; at++) {
+        const share = budget.open(`stream:${budget.connectionCount}`)
+        const outbox = new Outbox(
+          (reply, done) => 'started' in reply && done(),
+          share,
+          () => outbox.close(),
+        )
+        outbox.start({ started: {} })
+        outbox.add(() => ({ gap: {} }), 40_000)
+      }
+    }
+    pause(early)
+    const takenBytes = budget.heldBytes
+    isShort = true
+    pause(before)
+    // Together, the calls need more than there is room for, so some of them must queue.
+    let finishedCount = 0
+    for (let at = 0; at < 300; at++) {
+      const share = budget.open(`caller:${at}`)
+      const call = {
+        heldBytes: 0,
+        proceed(): void {
+          if (call.heldBytes > 0 || !share.mayGrow()) return
+          call.heldBytes = 40_000
+          share.update()
+          time.after(5, () => {
+            finishedCount++
+            share.remove(call)
+          })
+        },
+      }
+      share.add(call)
+      call.proceed()
+    }
+    pause(after)
+    expect(budget.heldBytes).toBeLessThan(Math.max(takenBytes, FLOOR_BYTES) + FLOOR_BYTES / 2 + 100_000)
+    await time.advance(50)
+    expect(finishedCount).toBe(300)
+    budget.close()
+  })
+  await fc.assert(property, { numRuns: 20, examples: [[[0, 500, 500]], [[500, 0, 0]], [[0, 110, 500]]] })
+})
