@@ -11,8 +11,7 @@
  *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
  *   while the connection's own writes fit into its allowance.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
- *   hold the budget, and all hold less than twice FLOOR_BYTES, does the newest one overtake. It need not queue again
- *   as long as that state lasts.
+ *   hold the budget can others overtake (overtakers.ts).
  * - The streams of Subscribe and Watch are *feeds*, which get replies without asking, and so may all be paused. While they
  *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
@@ -25,6 +24,7 @@
 import { CacheError } from '../errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 import type { MemoryAccount } from './memory-account.ts'
+import { Overtakers } from './overtakers.ts'
 import { BytesByAddress, type Http2Connection, type Sibling, takeExcusedMs } from './sibling-streams.ts'
 
 /** A part of a connection that holds bytes, such as a stream or a queue of requests. */
@@ -62,8 +62,6 @@ export const STALL_MS = 2000
 /** The kernel's buffers hide the progress of a slow link for seconds at a time. */
 const SLOW_LINK_STALL_MS = 45_000
 const CHECK_MS = 100
-/** Overtakers keep their right for this many checks without a stall, in which the next paused connections take over. */
-const OVERTAKE_CHECKS = 5
 const WAKES_PER_TURN = 64
 
 /** One connection's part of the budget. */
@@ -150,10 +148,7 @@ export class ConnectionBudget {
   readonly #waiting = new Set<ConnectionShare>()
   /** The connection that has been told to proceed, and so does not queue behind the others. */
   #proceeding: ConnectionShare | undefined
-  /** The connections that have overtaken the queue, and may grow although stalled ones hold the budget. */
-  readonly #overtakers = new Set<ConnectionShare>()
-  /** The last check at which stalled connections held the budget. */
-  #stalledAtCheck = 0
+  readonly #overtakers = new Overtakers<ConnectionShare>(FLOOR_BYTES, () => this.heldBytes + this.#writeBytes)
   /** The connection for which the waiting writes do not count. */
   #exempt: ConnectionShare | undefined
   readonly #byAddress = new BytesByAddress()
@@ -219,6 +214,7 @@ export class ConnectionBudget {
   record(share: ConnectionShare, bytes: number): void {
     const change = bytes === share.bytes ? 0 : countedBytes(bytes) - countedBytes(share.bytes)
     share.bytes = bytes
+    if (change < 0 && this.isCongested) this.#overtakers.noteProgress(share)
     if (share.holders.length === 0) this.#forget(share)
     if (change === 0) return
     this.heldBytes += change
@@ -233,7 +229,7 @@ export class ConnectionBudget {
   }
 
   admits(share: ConnectionShare): boolean {
-    if (this.#overtakers.has(share) && this.#hasRoomForOvertakers) return true
+    if (this.#overtakers.admits(share)) return true
     if (!share.isFeed && this.#hasRoomBesideFeeds) return true
     const isNext =
       this.#waiting.size === 0 ||
@@ -251,10 +247,6 @@ export class ConnectionBudget {
   /** A crowd can fill its connections within one turn of the event loop, and so before the next sample of the memory. */
   get #isMemoryShort(): boolean {
     return this.#ports.memory.isReserveLow(this.heldBytes + this.#writeBytes)
-  }
-
-  get #hasRoomForOvertakers(): boolean {
-    return this.heldBytes + this.#writeBytes < 2 * FLOOR_BYTES
   }
 
   get #hasRoomBesideFeeds(): boolean {
@@ -299,7 +291,7 @@ export class ConnectionBudget {
 
   #forget(share: ConnectionShare): void {
     this.#waiting.delete(share)
-    this.#overtakers.delete(share)
+    this.#overtakers.forget(share)
     if (share === this.#exempt) this.#exempt = undefined
   }
 
@@ -346,17 +338,6 @@ export class ConnectionBudget {
     this.#proceeding = undefined
   }
 
-  /**
-   * Lets the newest waiting connection go first. The queue of a paused crowd moves only as its members are cancelled, and
-   * a client that has asked since then is probably not part of it.
-   */
-  #letNewestOvertake(): void {
-    const newest = [...this.#waiting].findLast((share) => !this.#isCrowded(share))
-    if (newest === undefined) return
-    this.#overtakers.add(newest)
-    this.#proceed(newest)
-  }
-
   /** Returns whether a connection lacks room that it could use at once. */
   #isAnyHeldUp(): boolean {
     if (this.#secondFloorBytes < FLOOR_BYTES) return false
@@ -376,13 +357,13 @@ export class ConnectionBudget {
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
     if (stalledBytes >= FLOOR_BYTES / 2) {
-      this.#stalledAtCheck = this.checkCount
-      if (this.#hasRoomForOvertakers) this.#letNewestOvertake()
-    }
-    const needsChecks = this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
-    if (!needsChecks || this.checkCount > this.#stalledAtCheck + OVERTAKE_CHECKS) this.#overtakers.clear()
+      const candidates = [...this.#waiting].filter((share) => !this.#isCrowded(share))
+      this.#overtakers.choose(candidates, (share) => this.#proceed(share))
+    } else this.#overtakers.noteNoStall()
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
+    const needsChecks = this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
+    if (!needsChecks) this.#overtakers.clear()
     return needsChecks
   }
 

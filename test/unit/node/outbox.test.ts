@@ -248,3 +248,46 @@ it('calls do not wait behind paused streams, whenever they ask and whatever thos
   })
   await fc.assert(property, { numRuns: 20, examples: [[[0, 500, 500]], [[500, 0, 0]], [[0, 110, 500]]] })
 })
+
+it.for([
+  { earlyCount: 0, bytes: 60_000 },
+  { earlyCount: 400, bytes: 60_000 },
+  { earlyCount: 0, bytes: 1_000_000 },
+])(
+  'a busy reader is not buried among streams that pause at their own replies: %o',
+  async ({ earlyCount, bytes }) => {
+    const time = new VirtualTime()
+    let isShort = false
+    const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isShort })
+    function open(send: (done: () => void) => void): Outbox {
+      const share = budget.open(`stream:${budget.connectionCount}`)
+      const outbox = new Outbox(
+        (reply, done) => ('started' in reply ? done() : send(done)),
+        share,
+        () => outbox.close(),
+      )
+      outbox.start({ started: {} })
+      return outbox
+    }
+    const pause = () => open(() => {}).add(() => ({ gap: {} }), 1000, bytes)
+    let readCount = 0
+    const reader = open((done) => {
+      readCount++
+      time.after(1, done)
+    })
+    for (let count = 0; count < earlyCount; count++) pause()
+    let takenBytes = 0
+    for (let sentCount = 1; sentCount <= 400; sentCount++) {
+      reader.add(() => ({ gap: {} }), 60_000)
+      pause()
+      pause()
+      if (!isShort) takenBytes = budget.heldBytes
+      await time.advance(10)
+      isShort = true
+      // At most the replies of 400 ms wait.
+      expect(sentCount - readCount).toBeLessThanOrEqual(40)
+      expect(budget.heldBytes).toBeLessThan(Math.max(takenBytes, 2 * FLOOR_BYTES) + 3 * bytes)
+    }
+    budget.close()
+  },
+)
