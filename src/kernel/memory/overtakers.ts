@@ -5,15 +5,16 @@
  * the crowd: the newest one, and the one that has made most progress since the budget became congested.
  *
  * Invariants:
- * - An overtaker grows only while all connections hold less than two floors. One that has made progress also grows
- *   while the overtakers of its kind hold less than half a floor.
+ * - An overtaker grows only while all connections hold less than two floors. A feed that has made progress also grows
+ *   while the overtakers that have made progress hold less than half a floor. Other connections do not, because their
+ *   writes would not count.
  * - The right to overtake ends soon after the stall, so that overtakers cannot starve the queue.
  */
 
 /** After a round of cancellations, it takes a few checks until the next paused connections count as stalled. */
 const CHECKS_AFTER_STALL = 5
 
-export class Overtakers<Connection extends { readonly bytes: number }> {
+export class Overtakers<Connection extends { readonly bytes: number; readonly isFeed: boolean }> {
   readonly #floorBytes: number
   readonly #totalBytes: () => number
   readonly #chosen = new Set<Connection>()
@@ -68,7 +69,7 @@ export class Overtakers<Connection extends { readonly bytes: number }> {
 
   #hasRoomFor(connection: Connection): boolean {
     if (this.#totalBytes() < 2 * this.#floorBytes) return true
-    if (!this.#progressCounts.has(connection)) return false
+    if (!connection.isFeed || !this.#progressCounts.has(connection)) return false
     let bytes = 0
     for (const one of this.#chosen) if (this.#progressCounts.has(one)) bytes += one.bytes
     return bytes < this.#floorBytes / 2

@@ -337,3 +337,32 @@ it.for([1, 5])(
     budget.close()
   },
 )
+
+it('writers that overtake a paused crowd cannot pile up writes that wait for their replicas', async () => {
+  const time = new VirtualTime()
+  const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+  const writers = Array.from({ length: 30 }, (_, at) => {
+    const share = budget.open(`writer:${at}`)
+    const writer = {
+      heldBytes: 40 * KIB,
+      writeBytes: 0,
+      proceed(): void {
+        writer.heldBytes = 0
+        while (writer.writeBytes < 4096 * KIB && share.mayGrow()) {
+          writer.writeBytes += 64 * KIB
+          budget.addWriteBytes(64 * KIB)
+        }
+      },
+    }
+    share.add(writer)
+    share.update()
+    return writer
+  })
+  for (let at = 0; at < 500; at++)
+    connect({ count: 1, stepsKib: [40], peerMs: 'paused' }, budget, time, () => {}).proceed()
+  for (const writer of writers) writer.proceed()
+  await time.advance(STALL_MS)
+  const writeBytes = writers.reduce((sum, writer) => sum + writer.writeBytes, 0)
+  expect(budget.heldBytes + writeBytes).toBeLessThan(2 * FLOOR_BYTES + 128 * KIB)
+  budget.close()
+})
