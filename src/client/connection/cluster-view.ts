@@ -202,7 +202,8 @@ export class ClusterView {
       return
     }
     this.#clusterSwitch.onOwnCluster(link)
-    const isNewlyIdentified = link.connectedNodeId === undefined && link.operations.isOpen
+    const isNewlyIdentified =
+      link.connectedNodeId === undefined && link.welcomedNodeId === nodeId && link.operations.isOpen
     link.name = nodeId
     if (isNewlyIdentified) link.connectedNodeId = nodeId
     this.#adopt(topology)

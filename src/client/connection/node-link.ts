@@ -96,6 +96,8 @@ export class NodeLink implements BulkHost {
   name: string
   /** The id of the node on the open operations stream, once that node has proved to be in the client's cluster. */
   connectedNodeId: string | undefined
+  /** The id of the node that has welcomed the open operations stream. The bulk stream may have reached another one. */
+  welcomedNodeId: string | undefined
   /**
    * Identifies the run of the node's process, as given in its last WELCOME frame. It is '' before the first WELCOME.
    */
@@ -333,6 +335,7 @@ export class NodeLink implements BulkHost {
         else if (this.bulk.connection?.isReady && this.#bulkIncarnation !== incarnation)
           this.bulk.giveUp(`${this.address} leads to another process now`)
         if (lane === 'bulk') this.#requireSameNode(welcome)
+        else this.welcomedNodeId = welcome.nodeId
         this.#options.credentials.recordAcceptance()
         this.incarnation = incarnation
         this.protocolVersion = welcome.version
@@ -385,6 +388,7 @@ export class NodeLink implements BulkHost {
         transfers.lost(error)
         if (lane !== 'operations') return
         this.connectedNodeId = undefined
+        this.welcomedNodeId = undefined
         this.#closeNearStream()
         this.#absentSinceMs ??= Math.min(
           this.clock.nowMs(),
@@ -416,7 +420,7 @@ export class NodeLink implements BulkHost {
    * subscriptions and near caches, unless there are no relays to fall back on.
    */
   #requireSameNode({ nodeId, version }: Welcome): void {
-    if (this.connectedNodeId === undefined || this.connectedNodeId === nodeId) return
+    if (this.welcomedNodeId === undefined || this.welcomedNodeId === nodeId) return
     const why = `${this.address} leads to several nodes: give the client an address for each node`
     this.isBalanced ||= version >= RELAY_VERSION && this.#events.relays.isEnabled
     if (!this.isBalanced) this.operations.giveUp(why)

@@ -83,3 +83,33 @@ it.for(['answer', 'are silent'] as const)(
     expect(sessions()).toEqual(expect.arrayContaining(before))
   },
 )
+
+it.for([0, 1, 2].flatMap((first) => [0, 1, 2].map((second) => [first, second])))(
+  'behind one address, all keys stay reachable if the streams reopen to nodes %i and %i, and the second is welcomed first',
+  async (targets) => {
+    const cluster = await start()
+    let upcoming: number[] = []
+    cluster.network.resolve = (_, address) =>
+      address === ENTRANCE ? cluster.nodes[upcoming.shift() ?? 0]?.address : address
+    const cache = await cluster.connect({ nodes: [ENTRANCE] }, 'app')
+    const keys = Array.from({ length: 12 }, (_, i) => `key:${i}`)
+    for (const key of keys) await cluster.run(cache.set(key, NOISE))
+    await cluster.time.advance(2000)
+    upcoming = [...targets]
+    const release = cluster.network.hold(
+      ({ to, lane, type }) => to === 'app' && lane === 'operations' && type === FrameType.welcome,
+    )
+    for (const lane of ['operations', 'bulk'] as const) {
+      cluster.network.reset('app', 'node-1', lane)
+      await cluster.time.advance(20)
+    }
+    expect(upcoming).toEqual([])
+    release()
+    await cluster.time.advance(2000)
+    for (const key of keys) {
+      await cluster.run(cache.set(key, 1))
+      await cluster.run(cache.set(key, NOISE))
+    }
+    expect(await cluster.run(cache.keys('key:*'))).toHaveLength(keys.length)
+  },
+)
