@@ -249,7 +249,10 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
         // The next test needs these values. Later, Helm would print those of the refused upgrade.
         await run('helm get values ringcache --output yaml >values.yaml')
         // A crash leaves the pods no time to hand anything over.
-        await run('kubectl delete pvc/data-ringcache-{1,2} pod/ringcache-{1,2} --grace-period=0 --force')
+        // kubectl must not wait, because it can miss the deletion of an object that returns under the same name.
+        await run(
+          'kubectl delete pvc/data-ringcache-{1,2} pod/ringcache-{1,2} --grace-period=0 --force --wait=false',
+        )
         await expect.poll(() => ringcache('health').catch(String), SLOWLY).toContain('not serving')
         await expect(run(`${UPGRADE} --set replicas=1`)).rejects.toThrow('error: ')
         await follow('cluster recover')
