@@ -26,6 +26,7 @@ export function streamMethods(
 
   /** Only the replies of Subscribe are shared, because each Watch stream has its own cursor. */
   function encode(reply: object): Uint8Array {
+    // The cast is safe, because proto/cache.proto defines Subscribe.
     const message = (subscribe as ServiceDefinition[string]).responseSerialize(reply)
     const bytes = Buffer.allocUnsafe(PREFIX_BYTES + message.length)
     writeMessage(bytes, 0, message, 0)
@@ -74,7 +75,7 @@ export function streamMethods(
   return { subscribe: handler('subscribe'), watch: handler('watch') }
 }
 
-/** Bypasses grpc-js, which would copy the bytes for each stream. It has sent the headers with the first reply. */
+/** Bypasses grpc-js, which would copy the bytes for each stream. The stream's first reply has already sent the headers. */
 function writeShared(stream: ServerHttp2Stream, bytes: Uint8Array, sent: () => void): void {
   if (stream.writable && !stream.closed) stream.write(bytes, (error) => error || sent())
 }
