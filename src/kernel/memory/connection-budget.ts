@@ -11,7 +11,7 @@
  *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
  *   while the connection's own writes fit into its allowance.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
- *   hold the budget can others overtake (overtakers.ts).
+ *   hold the budget can others overtake (overtakers.ts), and can feeds send their replies in pieces (piece-turns.ts).
  * - The streams of Subscribe and Watch are *feeds*, which get replies without asking, and so may all be paused. While they
  *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
@@ -25,6 +25,7 @@ import { CacheError } from '../errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 import type { MemoryAccount } from './memory-account.ts'
 import { Overtakers } from './overtakers.ts'
+import { PieceTurns } from './piece-turns.ts'
 import { BytesByAddress, type Http2Connection, type Sibling, takeExcusedMs } from './sibling-streams.ts'
 
 /** A part of a connection that holds bytes, such as a stream or a queue of requests. */
@@ -138,6 +139,7 @@ export class ConnectionBudget {
   isCongested = false
   /** The number of checks for progress so far. They run every CHECK_MS while much waits. */
   checkCount = 0
+  readonly pieceTurns: PieceTurns
   /** The memory of the writes that wait for their replicas. They leave without the help of any client. */
   #writeBytes = 0
   /** The part of `heldBytes` that feeds hold. */
@@ -159,6 +161,7 @@ export class ConnectionBudget {
 
   constructor(ports: ConnectionBudgetPorts) {
     this.#ports = ports
+    this.pieceTurns = new PieceTurns(ports.scheduler)
     this.#queuesBytes = Math.max(QUEUES_BYTES, ports.creditBytes)
     this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
   }
@@ -364,6 +367,7 @@ export class ConnectionBudget {
     this.#wakeSoon()
     const needsChecks = this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
     if (!needsChecks) this.#overtakers.clear()
+    this.pieceTurns.allow(this.#overtakers.isStallRecent)
     return needsChecks
   }
 

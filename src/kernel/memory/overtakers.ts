@@ -20,11 +20,15 @@ export class Overtakers<Connection extends { readonly bytes: number; readonly is
   readonly #chosen = new Set<Connection>()
   /** How often each connection has given bytes back during this congestion. */
   readonly #progressCounts = new Map<Connection, number>()
-  #checksWithoutStall = 0
+  #checksWithoutStall = Number.POSITIVE_INFINITY
 
   constructor(floorBytes: number, totalBytes: () => number) {
     this.#floorBytes = floorBytes
     this.#totalBytes = totalBytes
+  }
+
+  get isStallRecent(): boolean {
+    return this.#checksWithoutStall <= CHECKS_AFTER_STALL
   }
 
   admits(connection: Connection): boolean {
@@ -63,6 +67,7 @@ export class Overtakers<Connection extends { readonly bytes: number; readonly is
 
   /** Called when the congestion has ended. */
   clear(): void {
+    this.#checksWithoutStall = Number.POSITIVE_INFINITY
     this.#chosen.clear()
     this.#progressCounts.clear()
   }

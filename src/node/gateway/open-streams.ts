@@ -19,7 +19,13 @@ import type { Audit } from '../../security/audit.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Callers } from '../../security/callers.ts'
 import type { Identity } from '../../security/identity.ts'
-import type { CacheStreams, StreamContext, StreamRequests } from '../../wire/services/cache-streams.ts'
+import type {
+  CacheStreams,
+  ReplyWire,
+  StreamContext,
+  StreamReply,
+  StreamRequests,
+} from '../../wire/services/cache-streams.ts'
 import type { CallerGateways } from './caller-gateways.ts'
 import { Outbox } from './outbox.ts'
 import { callOptions } from './request-options.ts'
@@ -69,18 +75,31 @@ export class OpenStreams {
       this.#recentChanges += count - recentChanges
       recentChanges = count
     }
-    const send: StreamContext['send'] = (reply, onSent, encoding) => {
+    const beginReply = (reply: StreamReply): void => {
       this.#checkCredentials(caller, controller)
-      if (signal.aborted) return
-      if ('change' in reply) setRecentChanges(recentChanges + 1)
-      call.send(reply, onSent, encoding)
+      if ('change' in reply && !signal.aborted) setRecentChanges(recentChanges + 1)
+    }
+    const send: StreamContext['send'] = (reply, onSent, encoding) => {
+      beginReply(reply)
+      if (!signal.aborted) call.send(reply, onSent, encoding)
+    }
+    const wire: ReplyWire = {
+      frame(reply) {
+        beginReply(reply)
+        return call.frame(reply)
+      },
+      write(parts, onSent) {
+        if (!signal.aborted) call.write(parts, onSent)
+      },
+      reset: call.reset,
     }
     const share = this.#ports.connections.open(caller.address)
     share.connection = call.connection
-    const outbox = new Outbox(send, share, (error) => {
+    const cancel = (error: CacheError): void => {
       controller.abort(error)
       call.reset()
-    })
+    }
+    const outbox = new Outbox(send, share, cancel, wire)
     signal.addEventListener('abort', () => outbox.close())
     let checkPermission: (() => void) | undefined
     const checkTimer = everyAligned(scheduler, CHECK_INTERVAL_MS, () => {

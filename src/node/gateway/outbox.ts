@@ -4,16 +4,20 @@
  *
  * Streams that send the same message at the same time share its encoded reply. The first of them holds its bytes in the
  * budget, and the others need no room, so that a crowd of paused streams cannot keep the readers of their channel waiting.
+ *
+ * While stalled connections hold the budget, a reply that lacks room leaves in pieces, which fit into the stream's
+ * allowance. It keeps its place in the queue until the last piece, and the rest leaves at once if it gets room.
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
 import type {
+  ReplyWire,
   SharedEncoding,
   StreamContext,
-  SubscribeReply,
-  WatchReply,
+  StreamReply,
 } from '../../wire/services/cache-streams.ts'
+import { ReplyPieces } from './reply-pieces.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
@@ -28,8 +32,10 @@ const LAG_CHECKS = 10
 const LAG_CHECKS_MIN = 2
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256
+/** Each piece expands the whole value again, so a larger reply would cost too much time. */
+const PIECEWISE_BYTES_MAX = 1024 * 1024
 
-type MakeReply = () => SubscribeReply | WatchReply
+type MakeReply = () => StreamReply
 
 /** The key or channel and the value of a reply. Streams that share this object get the same reply, which counts once. */
 export interface Content {
@@ -41,7 +47,7 @@ export interface Content {
 }
 
 interface SharedReply extends SharedEncoding {
-  readonly reply: SubscribeReply | WatchReply
+  readonly reply: StreamReply
   readonly senders: Set<Outbox>
 }
 
@@ -59,9 +65,12 @@ export class Outbox implements Holder {
   readonly awaitsPeer = true
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
+  readonly #wire: ReplyWire | undefined
   readonly #share: ConnectionShare
   readonly #queue: Queued[] = []
   #sending: Queued | undefined
+  /** The first reply of the queue, once a piece of it has been sent. */
+  #pieces: ReplyPieces | undefined
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
   #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
@@ -71,8 +80,15 @@ export class Outbox implements Holder {
   #fullAtBytes = -1
   #onEmpty: (() => void) | undefined
 
-  constructor(send: StreamContext['send'], share: ConnectionShare, cancel: (error: CacheError) => void) {
+  /** @param wire without it, replies are only sent whole */
+  constructor(
+    send: StreamContext['send'],
+    share: ConnectionShare,
+    cancel: (error: CacheError) => void,
+    wire?: ReplyWire,
+  ) {
     this.#send = send
+    this.#wire = wire
     this.cancel = cancel
     this.#share = share
     share.isFeed = true
@@ -125,7 +141,7 @@ export class Outbox implements Holder {
   }
 
   /** Starts sending: `first` goes ahead of the replies that are already queued. */
-  start(first: SubscribeReply | WatchReply): void {
+  start(first: StreamReply): void {
     if (this.#state !== 'held') return
     this.#state = 'sending'
     this.#send(first, this.#sendNext)
@@ -142,6 +158,10 @@ export class Outbox implements Holder {
   /** Drops the queued replies, and ignores later ones. */
   close(): void {
     this.#state = 'closed'
+    this.#share.budget.pieceTurns.withdraw(this.#sendPiece)
+    // A status cannot follow half of a reply.
+    if (this.#pieces?.isPartial) this.#wire?.reset()
+    this.#pieces = undefined
     for (const { content } of this.#queue.splice(0)) this.#count(content, -1)
     this.#finishSending()
     this.#share.remove(this)
@@ -157,26 +177,59 @@ export class Outbox implements Holder {
     const heldBytes = next === undefined ? 0 : this.#bytesToHold(next)
     if (next === undefined || (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {
       this.#state = next === undefined ? 'idle' : 'awaiting-room'
+      if (next !== undefined && this.#pieces === undefined) this.#share.budget.pieceTurns.ask(this.#sendPiece)
       return
     }
-    this.#state = 'sending'
-    this.#queue.shift()
-    this.#sending = next
-    this.#hold(heldBytes)
-    this.#count(next.content, -1)
-    if (this.#queue.length === 0) this.#onEmpty?.()
-    if (next.isShared) {
-      next.content.sending ??= { reply: next.make(), bytes: undefined, senders: new Set() }
+    const pieces = this.#pieces
+    this.#takeFromQueue(next, heldBytes)
+    if (pieces !== undefined) this.#wire?.write(pieces.take(Number.POSITIVE_INFINITY), this.#sendNext)
+    else if (next.isShared) {
+      next.content.sending ??= { reply: next.make(), parts: undefined, senders: new Set() }
       const { sending } = next.content
       sending.senders.add(this)
       this.#send(sending.reply, this.#sendNext, sending)
     } else this.#send(next.make(), this.#sendNext)
   }
 
+  readonly #sendPiece = (): number => {
+    const [next] = this.#queue
+    if (next === undefined || this.#wire === undefined || next.builtBytes > PIECEWISE_BYTES_MAX) return 0
+    if (this.#bytesToHold(next) === 0) {
+      this.#sendNext()
+      return ALLOWANCE_BYTES
+    }
+    const isExpanded = next.builtBytes > storedBytes(next)
+    this.#pieces ??= new ReplyPieces(this.#wire, next.make, isExpanded)
+    const pieces = this.#pieces
+    const piece = pieces.take(ALLOWANCE_BYTES)
+    // The first piece checks the caller's credentials, which can close the stream.
+    if (this.#state === 'closed') return 0
+    if (pieces.isPartial)
+      this.#wire.write(piece, () => {
+        if (pieces === this.#pieces) this.#share.budget.pieceTurns.ask(this.#sendPiece)
+      })
+    else {
+      this.#takeFromQueue(next, 0)
+      this.#wire.write(piece, this.#sendNext)
+    }
+    return isExpanded ? next.builtBytes : ALLOWANCE_BYTES
+  }
+
+  #takeFromQueue(next: Queued, heldBytes: number): void {
+    this.#state = 'sending'
+    this.#pieces = undefined
+    this.#share.budget.pieceTurns.withdraw(this.#sendPiece)
+    this.#queue.shift()
+    this.#sending = next
+    this.#hold(heldBytes)
+    this.#count(next.content, -1)
+    if (this.#queue.length === 0) this.#onEmpty?.()
+  }
+
   /** A full connection gets no reply for free, because TLS may keep an encrypted copy for it. */
   #bytesToHold({ builtBytes, content }: Queued): number {
-    const isFree = builtBytes > ALLOWANCE_BYTES && content.sending && !this.#share.connection?.isFull()
-    return isFree ? 0 : builtBytes
+    const isShared = builtBytes > ALLOWANCE_BYTES && content.sending && this.#pieces === undefined
+    return isShared && !this.#share.connection?.isFull() ? 0 : builtBytes
   }
 
   /** Gives up the reply that was being sent. If other streams still send it, the first of them holds it from now on. */

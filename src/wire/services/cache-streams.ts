@@ -42,20 +42,43 @@ export interface StreamRequests {
   watch: WatchRequest
 }
 
-/** Keeps the encoded form of a reply that several streams send, so that all of them write the same buffer. */
-export interface SharedEncoding {
-  bytes: Uint8Array | undefined
+export type StreamReply = SubscribeReply | WatchReply
+
+const NO_DATA = new Uint8Array(0)
+
+/** Returns the data of the reply's value, which is empty if it has none. */
+export function dataOf(reply: StreamReply): Uint8Array {
+  if ('message' in reply) return reply.message.value.data
+  return ('change' in reply ? reply.change.value?.data : undefined) ?? NO_DATA
 }
 
-export interface StreamContext extends CallContext {
+/** The bytes that precede and follow `dataOf(reply)` in the stream. */
+export interface ReplyFrame {
+  readonly head: Uint8Array
+  readonly tail: Uint8Array
+}
+
+/** Sends a reply in several writes. It cannot send the first reply of a stream, which also sends the headers. */
+export interface ReplyWire {
+  frame(reply: StreamReply): ReplyFrame
+  /** Calls `sent` as `StreamContext.send` does. */
+  write(parts: readonly Uint8Array[], sent: () => void): void
+  /** Ends the call at once, and drops the reply that waits for the client. */
+  reset(): void
+}
+
+/** Keeps the encoded form of a reply that several streams send, so that all of them write the same buffers. */
+export interface SharedEncoding {
+  parts: readonly Uint8Array[] | undefined
+}
+
+export interface StreamContext extends CallContext, ReplyWire {
   /**
    * Sends a reply, and calls `sent` once the connection has accepted it. If the client stops reading, `sent` is never
    * called. The first reply of a stream cannot have a shared encoding.
    */
-  send(reply: SubscribeReply | WatchReply, sent: () => void, encoding?: SharedEncoding): void
+  send(reply: StreamReply, sent: () => void, encoding?: SharedEncoding): void
   readonly connection: Http2Connection
-  /** Ends the call at once, and drops the reply that waits for the client. */
-  reset(): void
 }
 
 /** Serves a streaming call on behalf of `caller`. Rejects with the CacheError that ends the stream. */

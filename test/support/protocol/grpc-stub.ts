@@ -87,3 +87,8 @@ export function codeOf(answer: Promise<unknown>): Promise<string> {
 export function text(value: string): object {
   return { data: Buffer.from(value), encoding: 'TEXT' }
 }
+
+/** Returns a reply of the Cache service as grpc-js encodes it, without its length prefix. */
+export function encodeReply(method: string, reply: object): Buffer {
+  return PROTOS.ringcache.v1.Cache.service[method].responseSerialize(reply)
+}

@@ -7,31 +7,31 @@ import type { ServerHttp2Stream } from 'node:http2'
 import type { ServerWritableStream, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Caller } from '../../../security/audited-admin.ts'
-import type { CacheStreams, StreamContext, StreamRequests } from '../../../wire/services/cache-streams.ts'
+import {
+  type CacheStreams,
+  dataOf,
+  type StreamContext,
+  type StreamReply,
+  type StreamRequests,
+} from '../../../wire/services/cache-streams.ts'
 import { PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { connectionOf, reset } from './call-transfer.ts'
 import { streamOf } from './http2-server.ts'
+import { frameOf } from './reply-frame.ts'
 import { contextOf, statusOf } from './unary-service.ts'
 
 /** The maximum number of open Subscribe and Watch streams. */
 const STREAMS_MAX = 1024
+/** Up to this size, copying a value costs less than writing it separately. */
+const COPIED_BYTES_MAX = 16 * 1024
 
 export function streamMethods(
   streams: CacheStreams<Caller>,
-  { Subscribe: subscribe }: ServiceDefinition,
+  service: ServiceDefinition,
   ports: CallPorts,
 ): UntypedServiceImplementation {
   let open = 0
-
-  /** Only the replies of Subscribe are shared, because each Watch stream has its own cursor. */
-  function encode(reply: object): Uint8Array {
-    // The cast is safe, because proto/cache.proto defines Subscribe.
-    const message = (subscribe as ServiceDefinition[string]).responseSerialize(reply)
-    const bytes = Buffer.allocUnsafe(PREFIX_BYTES + message.length)
-    writeMessage(bytes, 0, message, 0)
-    return bytes
-  }
 
   async function serve<Method extends keyof StreamRequests>(
     method: Method,
@@ -45,15 +45,22 @@ export function streamMethods(
     open++
     try {
       const stream = streamOf(call)
+      // The cast is safe, because proto/cache.proto defines both methods.
+      const { responseSerialize } = service[
+        method === 'watch' ? 'Watch' : 'Subscribe'
+      ] as ServiceDefinition[string]
       const context: StreamContext = {
         ...contextOf(call),
         send(reply, sent, encoding) {
-          if (encoding === undefined) call.write(reply, sent)
-          else {
-            encoding.bytes ??= encode(reply)
-            writeShared(stream, encoding.bytes, sent)
-          }
+          if (encoding !== undefined) {
+            encoding.parts ??= encode(reply, responseSerialize)
+            write(stream, encoding.parts, sent)
+          } else if (dataOf(reply).length > COPIED_BYTES_MAX)
+            write(stream, encode(reply, responseSerialize), sent)
+          else call.write(reply, sent)
         },
+        frame: (reply) => frameOf(reply, responseSerialize),
+        write: (parts, sent) => write(stream, parts, sent),
         connection: connectionOf(stream),
         reset: () => reset(stream),
       }
@@ -75,7 +82,23 @@ export function streamMethods(
   return { subscribe: handler('subscribe'), watch: handler('watch') }
 }
 
-/** Bypasses grpc-js, which would copy the bytes for each stream. The stream's first reply has already sent the headers. */
-function writeShared(stream: ServerHttp2Stream, bytes: Uint8Array, sent: () => void): void {
-  if (stream.writable && !stream.closed) stream.write(bytes, (error) => error || sent())
+function encode(reply: StreamReply, serialize: (reply: StreamReply) => Uint8Array): Uint8Array[] {
+  const data = dataOf(reply)
+  if (data.length > COPIED_BYTES_MAX) {
+    const { head, tail } = frameOf(reply, serialize)
+    return [head, data, tail]
+  }
+  const message = serialize(reply)
+  const bytes = Buffer.allocUnsafe(PREFIX_BYTES + message.length)
+  writeMessage(bytes, 0, message, 0)
+  return [bytes]
+}
+
+/** Bypasses grpc-js, which would copy the bytes. The stream's first reply has already sent the headers. */
+function write(stream: ServerHttp2Stream, parts: readonly Uint8Array[], sent: () => void): void {
+  if (!stream.writable || stream.closed) return
+  stream.cork()
+  for (const part of parts.slice(0, -1)) stream.write(part)
+  stream.write(parts.at(-1), (error) => error || sent())
+  stream.uncork()
 }
