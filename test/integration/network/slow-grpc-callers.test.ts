@@ -1,9 +1,11 @@
 /**
  * Tests that the unary calls of one gRPC client cannot block those of others on a full node. Callers stall, trickle,
  * cancel, vanish or run out of time at each step of a call, while a well-behaved client goes on.
+ * The same holds for paused streams.
  */
 
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import {
   type ClientHttp2Session,
   type ClientHttp2Stream,
@@ -11,7 +13,7 @@ import {
   constants,
 } from 'node:http2'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { type NodeProcesses, startNodeProcesses } from '../../harness/node-processes.ts'
@@ -86,6 +88,36 @@ it.for(cases)(
     await useWell()
   },
 )
+
+it('watchers get their changes before the paused watchers that wait ahead of them are cancelled', async () => {
+  await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
+  const sessions = Array.from({ length: 600 }, () => connectHttp2(`http://${ADDRESS}`).on('error', () => {}))
+  onTestFinished(() => {
+    for (const session of sessions) session.destroy()
+  })
+  const paused = await Promise.all(
+    sessions.map(async (session) => {
+      const headers = {
+        ':method': 'POST',
+        ':path': '/ringcache.v1.Cache/Watch',
+        'content-type': 'application/grpc',
+      }
+      const stream = session.request(headers).on('error', () => {})
+      stream.end(requestFrame('Watch', { key: 'unread' }))
+      await once(stream, 'readable')
+      return stream
+    }),
+  )
+  const readers = await Promise.all(Array.from({ length: 300 }, () => good.open('Watch', { key: 'read' })))
+  const value = Buffer.alloc(200_000, randomBytes(5000))
+  await cache.set('unread', value)
+  await cache.set('read', value)
+  for (const reader of readers) {
+    expect(value.equals((await reader.next()).change.value.data)).toBe(true)
+    reader[Symbol.dispose]()
+  }
+  expect(paused.filter(({ closed }) => closed).length).toBeLessThan(300)
+})
 
 async function useWell(): Promise<void> {
   for (const [key, data] of Object.entries(VALUES)) {

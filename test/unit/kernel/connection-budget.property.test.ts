@@ -366,3 +366,13 @@ it('writers that overtake a paused crowd cannot pile up writes that wait for the
   expect(budget.heldBytes + writeBytes).toBeLessThan(2 * FLOOR_BYTES + 128 * KIB)
   budget.close()
 })
+
+it('an earlier pause is forgiven once the connection has sent enough to explain the whole wait', () => {
+  const share = budgetOf().open('client')
+  share.connection = { isFull: () => false, sentBytes: () => 0 }
+  for (let count = 0; count < 15; count++) share.countWait(true)
+  expect(share.pausedMs).toBe(1500)
+  share.connection = { isFull: () => true, sentBytes: () => 2 ** 20 }
+  share.countWait(true)
+  expect([share.stalledMs, share.pausedMs]).toEqual([0, 0])
+})
