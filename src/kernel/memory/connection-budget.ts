@@ -11,9 +11,10 @@
  *   exempt from the bytes of the writes. The largest connection can therefore always finish. An exemption holds only
  *   while the connection's own writes fit into its allowance.
  * - Waiting connections continue in the order of their size, and then of their arrival. Only while stalled connections
- *   hold the budget can others overtake (overtakers.ts), and can feeds send their replies in pieces (piece-turns.ts).
+ *   hold the budget can others overtake (overtakers.ts).
  * - The streams of Subscribe and Watch are *feeds*, which get replies without asking, and so may all be paused. While they
- *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue.
+ *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue. A feed
+ *   that waits for room sends its reply in pieces meanwhile (reply-leases.ts), and so never needs to overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
  *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps another one waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
@@ -25,7 +26,7 @@ import { CacheError } from '../errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 import type { MemoryAccount } from './memory-account.ts'
 import { Overtakers } from './overtakers.ts'
-import { PieceTurns } from './piece-turns.ts'
+import { ReplyLeases } from './reply-leases.ts'
 import { BytesByAddress, type Http2Connection, type Sibling, takeExcusedMs } from './sibling-streams.ts'
 
 /** A part of a connection that holds bytes, such as a stream or a queue of requests. */
@@ -139,7 +140,7 @@ export class ConnectionBudget {
   isCongested = false
   /** The number of checks for progress so far. They run every CHECK_MS while much waits. */
   checkCount = 0
-  readonly pieceTurns: PieceTurns
+  readonly leases: ReplyLeases
   /** The memory of the writes that wait for their replicas. They leave without the help of any client. */
   #writeBytes = 0
   /** The part of `heldBytes` that feeds hold. */
@@ -161,7 +162,7 @@ export class ConnectionBudget {
 
   constructor(ports: ConnectionBudgetPorts) {
     this.#ports = ports
-    this.pieceTurns = new PieceTurns(ports.scheduler)
+    this.leases = new ReplyLeases(ports.scheduler)
     this.#queuesBytes = Math.max(QUEUES_BYTES, ports.creditBytes)
     this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
   }
@@ -211,6 +212,12 @@ export class ConnectionBudget {
 
   close(): void {
     this.#check.cancel()
+    this.leases.close()
+  }
+
+  /** Takes a connection out of the queue, because it no longer needs room. */
+  stopWaiting(share: ConnectionShare): void {
+    this.#waiting.delete(share)
   }
 
   /** Only `ConnectionShare` calls this method and the next. */
@@ -360,14 +367,13 @@ export class ConnectionBudget {
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
     if (stalledBytes >= FLOOR_BYTES / 2) {
-      const candidates = [...this.#waiting].filter((share) => !this.#isCrowded(share))
+      const candidates = [...this.#waiting].filter((share) => !share.isFeed && !this.#isCrowded(share))
       this.#overtakers.choose(candidates, (share) => this.#proceed(share))
     } else this.#overtakers.noteNoStall()
     if (this.#writeBytes > 0) this.#exemptLongestWaiting()
     this.#wakeSoon()
     const needsChecks = this.#waiting.size > 0 || this.heldBytes + this.messageBytes > this.#queuesBytes
     if (!needsChecks) this.#overtakers.clear()
-    this.pieceTurns.allow(this.#overtakers.isStallRecent)
     return needsChecks
   }
 

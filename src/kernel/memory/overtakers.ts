@@ -5,34 +5,28 @@
  * the crowd: the newest one, and the one that has made most progress since the budget became congested.
  *
  * Invariants:
- * - An overtaker grows only while all connections hold less than two floors. A feed that has made progress also grows
- *   while the overtakers that have made progress hold less than half a floor. Other connections do not, because their
- *   writes would not count.
+ * - An overtaker grows only while all connections hold less than two floors.
  * - The right to overtake ends soon after the stall, so that overtakers cannot starve the queue.
  */
 
 /** After a round of cancellations, it takes a few checks until the next paused connections count as stalled. */
 const CHECKS_AFTER_STALL = 5
 
-export class Overtakers<Connection extends { readonly bytes: number; readonly isFeed: boolean }> {
+export class Overtakers<Connection> {
   readonly #floorBytes: number
   readonly #totalBytes: () => number
   readonly #chosen = new Set<Connection>()
   /** How often each connection has given bytes back during this congestion. */
   readonly #progressCounts = new Map<Connection, number>()
-  #checksWithoutStall = Number.POSITIVE_INFINITY
+  #checksWithoutStall = 0
 
   constructor(floorBytes: number, totalBytes: () => number) {
     this.#floorBytes = floorBytes
     this.#totalBytes = totalBytes
   }
 
-  get isStallRecent(): boolean {
-    return this.#checksWithoutStall <= CHECKS_AFTER_STALL
-  }
-
   admits(connection: Connection): boolean {
-    return this.#chosen.has(connection) && this.#hasRoomFor(connection)
+    return this.#chosen.has(connection) && this.#hasRoom
   }
 
   noteProgress(connection: Connection): void {
@@ -50,7 +44,7 @@ export class Overtakers<Connection extends { readonly bytes: number; readonly is
     let busiest = newest
     for (const one of waiting) if (this.#progressOf(one) > this.#progressOf(busiest)) busiest = one
     for (const one of new Set([busiest, newest])) {
-      if (!this.#hasRoomFor(one)) continue
+      if (!this.#hasRoom) return
       this.#chosen.add(one)
       proceed(one)
     }
@@ -67,17 +61,12 @@ export class Overtakers<Connection extends { readonly bytes: number; readonly is
 
   /** Called when the congestion has ended. */
   clear(): void {
-    this.#checksWithoutStall = Number.POSITIVE_INFINITY
     this.#chosen.clear()
     this.#progressCounts.clear()
   }
 
-  #hasRoomFor(connection: Connection): boolean {
-    if (this.#totalBytes() < 2 * this.#floorBytes) return true
-    if (!connection.isFeed || !this.#progressCounts.has(connection)) return false
-    let bytes = 0
-    for (const one of this.#chosen) if (this.#progressCounts.has(one)) bytes += one.bytes
-    return bytes < this.#floorBytes / 2
+  get #hasRoom(): boolean {
+    return this.#totalBytes() < 2 * this.#floorBytes
   }
 
   #progressOf(connection: Connection): number {

@@ -13,7 +13,7 @@ import { literalStart } from '../../client/searches/literal-start.ts'
 import { watch } from '../../client/watches/watching-calls.ts'
 import { abortedError, CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
-import { everyAligned, type Scheduler } from '../../kernel/scheduler.ts'
+import { everyAligned, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import { type AccessTable, May } from '../../security/access.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { Caller } from '../../security/audited-admin.ts'
@@ -37,6 +37,8 @@ import { FEEDS } from './stream-feeds.ts'
  */
 const CHECK_INTERVAL_MS = 1_000
 const ANSWER_BYTES_MIN = 4096
+/** How long the caller of a stream that has ended may take for the rest of a half-written reply. */
+const LAST_REPLY_MS = 30_000
 
 export interface OpenStreamsPorts {
   readonly gateways: Pick<CallerGateways, 'use'>
@@ -88,9 +90,7 @@ export class OpenStreams {
         beginReply(reply)
         return call.frame(reply)
       },
-      write(parts, onSent) {
-        if (!signal.aborted) call.write(parts, onSent)
-      },
+      write: call.write,
       reset: call.reset,
     }
     const share = this.#ports.connections.open(caller.address)
@@ -143,7 +143,20 @@ export class OpenStreams {
       this.#controllers.delete(controller)
       setRecentChanges(0)
     }
+    await this.#finishReply(outbox, call.signal)
     throw signal.reason
+  }
+
+  async #finishReply(outbox: Outbox, callSignal: AbortSignal): Promise<void> {
+    let timer: Timer | undefined
+    await outbox.finishReply(
+      new Promise((resolve) => {
+        timer = this.#ports.scheduler.after(LAST_REPLY_MS, resolve)
+        if (callSignal.aborted) resolve()
+        else callSignal.addEventListener('abort', () => resolve())
+      }),
+    )
+    timer?.cancel()
   }
 
   /** Ends all streams, and refuses new ones. */

@@ -5,8 +5,8 @@
  * Streams that send the same message at the same time share its encoded reply. The first of them holds its bytes in the
  * budget, and the others need no room, so that a crowd of paused streams cannot keep the readers of their channel waiting.
  *
- * While stalled connections hold the budget, a reply that lacks room leaves in pieces, which fit into the stream's
- * allowance. It keeps its place in the queue until the last piece, and the rest leaves at once if it gets room.
+ * A reply that lacks room leaves in pieces meanwhile (piecewise-reply.ts). It keeps its place in the queue until the
+ * connection has accepted it, or until it gets room. From then on, the budget cancels a caller that does not read.
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
@@ -17,7 +17,7 @@ import type {
   StreamContext,
   StreamReply,
 } from '../../wire/services/cache-streams.ts'
-import { ReplyPieces } from './reply-pieces.ts'
+import { PiecewiseReply } from './piecewise-reply.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
@@ -32,8 +32,6 @@ const LAG_CHECKS = 10
 const LAG_CHECKS_MIN = 2
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256
-/** Each piece expands the whole value again, so a larger reply would cost too much time. */
-const PIECEWISE_BYTES_MAX = 1024 * 1024
 
 type MakeReply = () => StreamReply
 
@@ -69,8 +67,8 @@ export class Outbox implements Holder {
   readonly #share: ConnectionShare
   readonly #queue: Queued[] = []
   #sending: Queued | undefined
-  /** The first reply of the queue, once a piece of it has been sent. */
-  #pieces: ReplyPieces | undefined
+  /** The current reply, if it has had to wait for room. */
+  #pieces: PiecewiseReply | undefined
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
   #state: 'held' | 'idle' | 'sending' | 'awaiting-room' | 'closed' = 'held'
@@ -155,17 +153,26 @@ export class Outbox implements Holder {
     })
   }
 
-  /** Drops the queued replies, and ignores later ones. */
+  /** Drops the queued replies, and ignores later ones. A reply that is half written goes on until `finishReply` ends. */
   close(): void {
     this.#state = 'closed'
-    this.#share.budget.pieceTurns.withdraw(this.#sendPiece)
-    // A status cannot follow half of a reply.
-    if (this.#pieces?.isPartial) this.#wire?.reset()
-    this.#pieces = undefined
+    if (!this.#pieces?.isPartial) this.#pieces?.stop()
     for (const { content } of this.#queue.splice(0)) this.#count(content, -1)
     this.#finishSending()
     this.#share.remove(this)
     this.#onEmpty?.()
+  }
+
+  /**
+   * Waits for the rest of a half-written reply after `close`, because a status cannot follow half of a reply. Resets the
+   * stream if `givenUp` resolves first.
+   */
+  async finishReply(givenUp: Promise<void>): Promise<void> {
+    const pieces = this.#pieces
+    if (!pieces?.isPartial) return
+    await Promise.race([givenUp, new Promise<void>((resolve) => (pieces.onSent = resolve))])
+    pieces.stop()
+    if (pieces.isPartial) this.#wire?.reset()
   }
 
   readonly #sendNext = (): void => {
@@ -175,50 +182,44 @@ export class Outbox implements Holder {
     this.#finishSending()
     const [next] = this.#queue
     const heldBytes = next === undefined ? 0 : this.#bytesToHold(next)
-    if (next === undefined || (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow())) {
-      this.#state = next === undefined ? 'idle' : 'awaiting-room'
-      if (next !== undefined && this.#pieces === undefined) this.#share.budget.pieceTurns.ask(this.#sendPiece)
-      return
+    if (next === undefined) this.#state = 'idle'
+    else if (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow()) {
+      this.#state = 'awaiting-room'
+      if (this.#pieces === undefined) this.#sendInPieces(next)
+    } else {
+      this.#takeFromQueue(next, heldBytes)
+      if (this.#pieces?.hasBegun) this.#pieces.sendRest()
+      else this.#sendWhole(next)
     }
-    const pieces = this.#pieces
-    this.#takeFromQueue(next, heldBytes)
-    if (pieces !== undefined) this.#wire?.write(pieces.take(Number.POSITIVE_INFINITY), this.#sendNext)
-    else if (next.isShared) {
-      next.content.sending ??= { reply: next.make(), parts: undefined, senders: new Set() }
-      const { sending } = next.content
-      sending.senders.add(this)
-      this.#send(sending.reply, this.#sendNext, sending)
-    } else this.#send(next.make(), this.#sendNext)
   }
 
-  readonly #sendPiece = (): number => {
-    const [next] = this.#queue
-    if (next === undefined || this.#wire === undefined || next.builtBytes > PIECEWISE_BYTES_MAX) return 0
-    if (this.#bytesToHold(next) === 0) {
+  #sendWhole({ make, content, isShared }: Queued): void {
+    this.#pieces?.stop()
+    this.#pieces = undefined
+    if (isShared) {
+      content.sending ??= { reply: make(), parts: undefined, senders: new Set() }
+      const { sending } = content
+      sending.senders.add(this)
+      this.#send(sending.reply, this.#sendNext, sending)
+    } else this.#send(make(), this.#sendNext)
+  }
+
+  #sendInPieces(next: Queued): void {
+    if (this.#wire === undefined) return
+    const leaseBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
+    this.#pieces = new PiecewiseReply(this.#wire, this.#share, next.make, leaseBytes, () => {
+      this.#pieces = undefined
+      if (this.#state === 'awaiting-room') {
+        this.#share.budget.stopWaiting(this.#share)
+        this.#takeFromQueue(next, 0)
+      }
       this.#sendNext()
-      return ALLOWANCE_BYTES
-    }
-    const isExpanded = next.builtBytes > storedBytes(next)
-    this.#pieces ??= new ReplyPieces(this.#wire, next.make, isExpanded)
-    const pieces = this.#pieces
-    const piece = pieces.take(ALLOWANCE_BYTES)
-    // The first piece checks the caller's credentials, which can close the stream.
-    if (this.#state === 'closed') return 0
-    if (pieces.isPartial)
-      this.#wire.write(piece, () => {
-        if (pieces === this.#pieces) this.#share.budget.pieceTurns.ask(this.#sendPiece)
-      })
-    else {
-      this.#takeFromQueue(next, 0)
-      this.#wire.write(piece, this.#sendNext)
-    }
-    return isExpanded ? next.builtBytes : ALLOWANCE_BYTES
+    })
+    this.#pieces.proceed()
   }
 
   #takeFromQueue(next: Queued, heldBytes: number): void {
     this.#state = 'sending'
-    this.#pieces = undefined
-    this.#share.budget.pieceTurns.withdraw(this.#sendPiece)
     this.#queue.shift()
     this.#sending = next
     this.#hold(heldBytes)
@@ -228,7 +229,7 @@ export class Outbox implements Holder {
 
   /** A full connection gets no reply for free, because TLS may keep an encrypted copy for it. */
   #bytesToHold({ builtBytes, content }: Queued): number {
-    const isShared = builtBytes > ALLOWANCE_BYTES && content.sending && this.#pieces === undefined
+    const isShared = builtBytes > ALLOWANCE_BYTES && content.sending && !this.#pieces?.hasBegun
     return isShared && !this.#share.connection?.isFull() ? 0 : builtBytes
   }
 

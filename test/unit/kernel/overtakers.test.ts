@@ -3,11 +3,10 @@ import { Overtakers } from '../../../src/kernel/memory/overtakers.ts'
 
 it('the right to overtake ends five checks after the stall', () => {
   const overtakers = new Overtakers(1000, () => 1000)
-  const connection = { bytes: 0, isFeed: false }
-  expect(overtakers.isStallRecent).toBe(false)
+  const connection = {}
   overtakers.choose([connection], () => {})
   for (let count = 0; count < 5; count++) overtakers.noteNoStall()
-  expect([overtakers.admits(connection), overtakers.isStallRecent]).toEqual([true, true])
+  expect(overtakers.admits(connection)).toBe(true)
   overtakers.noteNoStall()
-  expect([overtakers.admits(connection), overtakers.isStallRecent]).toEqual([false, false])
+  expect(overtakers.admits(connection)).toBe(false)
 })

@@ -265,6 +265,11 @@ it.for([
         (reply, done) => ('started' in reply ? done() : send(done)),
         share,
         () => outbox.close(),
+        {
+          frame: () => ({ head: new Uint8Array(7), tail: new Uint8Array(0) }),
+          write: (_, done) => send(done),
+          reset() {},
+        },
       )
       outbox.start({ started: {} })
       return outbox

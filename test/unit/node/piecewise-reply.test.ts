@@ -1,9 +1,10 @@
-/** Tests how the streams of Subscribe and Watch send their replies in pieces while paused streams hold the budget. */
+/** Tests how the streams of Subscribe and Watch send their replies in pieces while they lack room in the budget. */
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { frameOf } from '../../../src/adapters/grpc/server/reply-frame.ts'
 import { ALLOWANCE_BYTES, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
+import { LENT_BYTES_MAX } from '../../../src/kernel/memory/reply-leases.ts'
 import { type Content, Outbox } from '../../../src/node/gateway/outbox.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { dataOf, type StreamReply } from '../../../src/wire/services/cache-streams.ts'
@@ -91,38 +92,78 @@ it('readers that begin to wait together with a paused crowd get their replies, w
         list.flatMap(({ bytes }, at) => partsOf(replyWith(bytes, `reply ${at}`))),
       )
       expect(readers.filter(({ seen }) => !expected.equals(Buffer.concat(seen.parts))).length).toBe(0)
-      expect(budget.heldBytes).toBeLessThan(2 * FLOOR_BYTES + 200_000)
+      expect(budget.heldBytes).toBeLessThan(FLOOR_BYTES + 201_000)
 
       await time.advance(20_000)
       expect(crowd.filter(({ seen }) => !seen.isCancelled).length * 200_000).toBeLessThan(FLOOR_BYTES)
       for (const { outbox } of [...crowd, ...readers]) outbox.close()
       expect(readers.filter(({ seen }) => seen.isReset || seen.isCancelled).length).toBe(0)
-      expect([budget.heldBytes, budget.messageBytes, budget.replyBytes]).toEqual([0, 0, 0])
+      expect([budget.heldBytes, budget.messageBytes, budget.replyBytes, budget.leases.lentBytes]).toEqual([
+        0, 0, 0, 0,
+      ])
       budget.close()
     },
   )
   await fc.assert(property, { numRuns: 12 })
 })
 
-it('a paused stream holds one piece of an expanded value, and is reset if it ends there', async () => {
+it('a paused stream holds one piece of a decompressed value, and is reset if it never reads the rest', async () => {
   const { time, budget, open, pause } = fullNode()
   pause(50)
-  const { outbox, seen } = open(0)
-  outbox.add(() => replyWith(200_000, 'x'), 1000, 199_000)
-  pause(50)
-  await time.advance(1000)
-  expect(seen.parts.map(({ buffer }) => buffer.byteLength)).toEqual([ALLOWANCE_BYTES])
-  outbox.close()
-  expect(seen.isReset).toBe(true)
+  const streams = Array.from({ length: 100 }, () => open(0))
+  for (const { outbox } of streams) outbox.add(() => replyWith(200_000, 'x'), 1000, 199_000)
+  await time.advance(100)
+  expect(budget.leases.lentBytes).toBeLessThan(LENT_BYTES_MAX + 200_256)
+  for (const { outbox, seen } of streams) {
+    expect(seen.parts.map(({ buffer }) => buffer.byteLength)).toEqual([ALLOWANCE_BYTES])
+    outbox.close()
+    await outbox.finishReply(Promise.resolve())
+    expect(seen.isReset).toBe(true)
+  }
+  expect(budget.leases.lentBytes).toBe(0)
   budget.close()
 })
 
-it('replies wait for room and leave whole while all callers read', async () => {
-  const { time, budget, open } = fullNode()
-  const reply = replyWith(200_000, 'x')
-  const readers = Array.from({ length: 300 }, () => open(undefined, 50))
-  for (const { outbox } of readers) outbox.add(() => reply, 200_000)
+it('a stream that ends at any moment leaves its reader with a whole reply or none', async () => {
+  const property = fc.asyncProperty(fc.nat(30), async (endMs) => {
+    const { time, budget, open, pause } = fullNode()
+    pause(50)
+    const { outbox, seen } = open()
+    outbox.add(() => replyWith(300_000, 'xyz'), 1000, 299_000)
+    await time.advance(endMs)
+    outbox.close()
+    const finished = outbox.finishReply(new Promise(() => {}))
+    await time.advance(100)
+    await finished
+    const whole = Buffer.concat(partsOf(replyWith(300_000, 'xyz')))
+    expect(seen.bytes === 0 || whole.equals(Buffer.concat(seen.parts))).toBe(true)
+    expect([seen.isReset, budget.leases.lentBytes]).toEqual([false, 0])
+    budget.close()
+  })
+  await fc.assert(property, { numRuns: 20 })
+})
+
+it('a value is decompressed once for a reader that keeps pace, and once for a paused caller', async () => {
+  const { time, budget, open, pause } = fullNode()
+  pause(50)
+  let builtCount = 0
+  const streams = Array.from({ length: 40 }, (_, at) => open(at % 2 === 0 ? 65_535 : undefined))
+  const make = () => {
+    builtCount++
+    return replyWith(900_000, 'x')
+  }
+  for (const { outbox } of streams) outbox.add(make, 4000, 896_000)
   await time.advance(1000)
-  expect(new Set(readers.map(({ seen }) => seen.parts[1]))).toEqual(new Set([dataOf(reply)]))
+  expect([builtCount, streams.filter(({ seen }) => seen.bytes > 900_000).length]).toEqual([40, 20])
+  budget.close()
+})
+
+it('a stored value leaves at once and without a copy, although it has no room', () => {
+  const { budget, open, pause } = fullNode()
+  pause(50)
+  const reply = replyWith(60_000, 'x')
+  const { outbox, seen } = open()
+  outbox.add(() => reply, 60_000)
+  expect(seen.parts[1]?.buffer).toBe(dataOf(reply).buffer)
   budget.close()
 })
