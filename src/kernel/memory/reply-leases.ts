@@ -12,14 +12,17 @@ import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
 export const LENT_BYTES_MAX: number = 4 * 1024 * 1024
 /** Time is counted in ticks, so that a stall of this node does not count against a holder. */
 const TICK_MS = 2
-/** A caller that has not shown that it reads loses its lease quickly, because a thousand paused ones may be waiting. */
-const IDLE_TICKS_MAX = 3
-const READER_IDLE_TICKS_MAX = 50
+/**
+ * An idle holder loses its first lease quickly, because a thousand paused ones may be waiting. One that comes back is a
+ * slow or distant reader, so each further lease of the same reply may be idle for twice as long.
+ */
+const IDLE_TICKS_FIRST = 2
+const IDLE_TICKS_MAX = 64
 
 export interface Borrower {
   readonly leaseBytes: number
-  /** Whether its caller has shown that it reads. */
-  readonly isReading: boolean
+  /** How many leases it has lost. */
+  revokedCount: number
   onGranted(): void
   onRevoked(): void
 }
@@ -81,7 +84,8 @@ export class ReplyLeases {
     if (this.#waiting.size === 0) return false
     for (const [holder, ticks] of this.#idleTicks) {
       this.#idleTicks.set(holder, ticks + 1)
-      if (ticks < (holder.isReading ? READER_IDLE_TICKS_MAX : IDLE_TICKS_MAX)) continue
+      if (ticks < Math.min(IDLE_TICKS_MAX, IDLE_TICKS_FIRST * 2 ** holder.revokedCount)) continue
+      holder.revokedCount++
       this.release(holder)
       holder.onRevoked()
     }

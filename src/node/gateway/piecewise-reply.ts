@@ -14,12 +14,9 @@ import {
   type StreamReply,
 } from '../../wire/services/cache-streams.ts'
 
-/** With the default flow-control window of HTTP/2, a paused caller takes no more than this. */
-const DEFAULT_WINDOW_BYTES = 65_535
-
 export class PiecewiseReply implements Borrower {
   readonly leaseBytes: number
-  isReading = false
+  revokedCount = 0
   /** Whether some bytes have been written, but not all. */
   isPartial = false
   /** Called when the connection has accepted the last byte. */
@@ -102,7 +99,6 @@ export class PiecewiseReply implements Borrower {
     this.#wire.write(piece, () => {
       if (end === totalBytes) this.onSent()
       else if (!this.#isStopped) {
-        this.isReading = end > DEFAULT_WINDOW_BYTES
         this.#share.budget.leases.noteProgress(this)
         this.proceed()
       }

@@ -143,18 +143,36 @@ it('a stream that ends at any moment leaves its reader with a whole reply or non
   await fc.assert(property, { numRuns: 20 })
 })
 
-it('a value is decompressed once for a reader that keeps pace, and once for a paused caller', async () => {
+it.for([0, 65_535, 500_000])(
+  'a value is decompressed once for a fast reader, and once for a caller that pauses after %i bytes',
+  async (windowBytes) => {
+    const { time, budget, open, pause } = fullNode()
+    pause(50)
+    let builtCount = 0
+    const streams = Array.from({ length: 40 }, (_, at) => open(at % 2 === 0 ? windowBytes : undefined))
+    const make = () => {
+      builtCount++
+      return replyWith(900_000, 'x')
+    }
+    for (const { outbox } of streams) outbox.add(make, 4000, 896_000)
+    await time.advance(1000)
+    expect([builtCount, streams.filter(({ seen }) => seen.bytes > 900_000).length]).toEqual([40, 20])
+    budget.close()
+  },
+)
+
+it('a distant reader keeps its lease after a few revocations, although others wait', async () => {
   const { time, budget, open, pause } = fullNode()
   pause(50)
   let builtCount = 0
-  const streams = Array.from({ length: 40 }, (_, at) => open(at % 2 === 0 ? 65_535 : undefined))
   const make = () => {
     builtCount++
     return replyWith(900_000, 'x')
   }
-  for (const { outbox } of streams) outbox.add(make, 4000, 896_000)
-  await time.advance(1000)
-  expect([builtCount, streams.filter(({ seen }) => seen.bytes > 900_000).length]).toEqual([40, 20])
+  for (let count = 0; count < 10; count++) open(undefined, 20).outbox.add(make, 4000, 896_000)
+  await time.advance(1500)
+  expect(builtCount).toBeGreaterThan(10)
+  expect(builtCount).toBeLessThanOrEqual(10 * 4)
   budget.close()
 })
 
