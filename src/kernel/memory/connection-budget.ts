@@ -212,7 +212,6 @@ export class ConnectionBudget {
 
   close(): void {
     this.#check.cancel()
-    this.leases.close()
   }
 
   /** Takes a connection out of the queue, because it no longer needs room. */
@@ -348,10 +347,12 @@ export class ConnectionBudget {
     this.#proceeding = undefined
   }
 
-  /** Returns whether a connection lacks room that it could use at once. */
+  /** Returns whether a connection lacks room that it could use at once. A feed sends its reply without room. */
   #isAnyHeldUp(): boolean {
     if (this.#secondFloorBytes < FLOOR_BYTES) return false
-    return [...this.#waiting].some((share) => !this.#isCrowded(share) && !share.connection?.isFull())
+    return [...this.#waiting].some(
+      (share) => !share.isFeed && !this.#isCrowded(share) && !share.connection?.isFull(),
+    )
   }
 
   /** @returns whether further checks are needed */

@@ -4,91 +4,82 @@
  *
  * Invariants:
  * - A lease is granted only while the others hold less than LENT_BYTES_MAX, and in the order of the requests.
- * - A lease is revoked only while another stream waits for one, and only if its holder has stopped making progress.
+ * - A lease is revoked only while another stream waits for one, and only if its holder waits for its caller. So no
+ *   stream waits for the network of another one.
  */
 
-import { onDemand, type Scheduler, type SleepingTimer } from '../scheduler.ts'
+import type { Scheduler } from '../scheduler.ts'
 
 export const LENT_BYTES_MAX: number = 4 * 1024 * 1024
-/** Time is counted in ticks, so that a stall of this node does not count against a holder. */
-const TICK_MS = 2
-/**
- * An idle holder loses its first lease quickly, because a thousand paused ones may be waiting. One that comes back is a
- * slow or distant reader, so each further lease of the same reply may be idle for twice as long.
- */
-const IDLE_TICKS_FIRST = 2
-const IDLE_TICKS_MAX = 64
+/** A connection that has room accepts a write within this many turns of the event loop. */
+const IDLE_TURNS_MAX = 3
 
 export interface Borrower {
+  /** What it keeps during a lease. This must not change while it holds one. */
   readonly leaseBytes: number
-  /** How many leases it has lost. */
-  revokedCount: number
+  /** What it decompresses at the start of a lease. */
+  readonly expandedBytes: number
   onGranted(): void
   onRevoked(): void
 }
 
 export class ReplyLeases {
   readonly #scheduler: Scheduler
-  readonly #tick: SleepingTimer
   readonly #waiting = new Set<Borrower>()
-  /** The holders, each with the number of ticks since its last progress. */
-  readonly #idleTicks = new Map<Borrower, number>()
-  #isGrantScheduled = false
+  /** The holders, each with the number of turns since its last progress. */
+  readonly #idleTurns = new Map<Borrower, number>()
+  #isScheduled = false
   lentBytes = 0
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
-    this.#tick = onDemand(scheduler, TICK_MS, () => this.#revokeIdle())
   }
 
   ask(borrower: Borrower): void {
     this.#waiting.add(borrower)
-    this.#tick.wake()
-    this.#grantSoon()
+    this.#schedule()
   }
 
   noteProgress(holder: Borrower): void {
-    if (this.#idleTicks.has(holder)) this.#idleTicks.set(holder, 0)
+    if (this.#idleTurns.has(holder)) this.#idleTurns.set(holder, 0)
   }
 
   /** Ends the lease, or withdraws the request for one. */
   release(borrower: Borrower): void {
     this.#waiting.delete(borrower)
-    if (!this.#idleTicks.delete(borrower)) return
-    this.lentBytes -= borrower.leaseBytes
-    this.#grantSoon()
+    if (this.#idleTurns.delete(borrower)) this.lentBytes -= borrower.leaseBytes
   }
 
-  close(): void {
-    this.#tick.cancel()
-  }
-
-  /** Waits for the next turn of the event loop, because a released value is freed only after the current one. */
-  #grantSoon(): void {
-    if (this.#isGrantScheduled || this.#waiting.size === 0) return
-    this.#isGrantScheduled = true
+  #schedule(): void {
+    if (this.#isScheduled || this.#waiting.size === 0) return
+    this.#isScheduled = true
     this.#scheduler.nextTurn(() => {
-      this.#isGrantScheduled = false
-      for (const borrower of this.#waiting) {
-        if (this.lentBytes >= LENT_BYTES_MAX) return
-        this.#waiting.delete(borrower)
-        this.#idleTicks.set(borrower, 0)
-        this.lentBytes += borrower.leaseBytes
-        borrower.onGranted()
-      }
+      // A revoked value is freed only after this turn, so its memory is lent again in the next one.
+      this.#grant()
+      if (this.#waiting.size > 0 && this.lentBytes >= LENT_BYTES_MAX) this.#revokeIdle()
+      this.#isScheduled = false
+      this.#schedule()
     })
   }
 
-  /** @returns whether further ticks are needed */
-  #revokeIdle(): boolean {
-    if (this.#waiting.size === 0) return false
-    for (const [holder, ticks] of this.#idleTicks) {
-      this.#idleTicks.set(holder, ticks + 1)
-      if (ticks < Math.min(IDLE_TICKS_MAX, IDLE_TICKS_FIRST * 2 ** holder.revokedCount)) continue
-      holder.revokedCount++
+  #grant(): void {
+    let expandedBytes = 0
+    for (const borrower of this.#waiting) {
+      if (Math.max(this.lentBytes, expandedBytes) >= LENT_BYTES_MAX) return
+      this.#waiting.delete(borrower)
+      this.#idleTurns.set(borrower, 0)
+      this.lentBytes += borrower.leaseBytes
+      expandedBytes += borrower.expandedBytes
+      borrower.onGranted()
+    }
+  }
+
+  #revokeIdle(): void {
+    for (const [holder, turns] of this.#idleTurns) {
+      this.#idleTurns.set(holder, turns + 1)
+      if (turns < IDLE_TURNS_MAX) continue
       this.release(holder)
       holder.onRevoked()
     }
-    return true
   }
 }

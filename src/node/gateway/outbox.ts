@@ -206,8 +206,8 @@ export class Outbox implements Holder {
 
   #sendInPieces(next: Queued): void {
     if (this.#wire === undefined) return
-    const leaseBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
-    this.#pieces = new PiecewiseReply(this.#wire, this.#share, next.make, leaseBytes, () => {
+    const expandedBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
+    this.#pieces = new PiecewiseReply(this.#wire, this.#share, next.make, expandedBytes, () => {
       this.#pieces = undefined
       if (this.#state === 'awaiting-room') {
         this.#share.budget.stopWaiting(this.#share)

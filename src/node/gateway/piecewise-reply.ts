@@ -14,36 +14,48 @@ import {
   type StreamReply,
 } from '../../wire/services/cache-streams.ts'
 
+/** After a revocation, a lease covers only this much of the reply, so that more slow readers can hold one at a time. */
+const SECTION_BYTES = 256 * 1024
+
+/** The bytes of the encoded reply from `start` to `end`. */
+interface Section {
+  readonly parts: readonly Uint8Array[]
+  readonly start: number
+  readonly end: number
+  /** The decompressed value, if `parts` contains it. */
+  readonly expanded?: Uint8Array | undefined
+}
+
 export class PiecewiseReply implements Borrower {
-  readonly leaseBytes: number
-  revokedCount = 0
-  /** Whether some bytes have been written, but not all. */
-  isPartial = false
+  readonly expandedBytes: number
+  leaseBytes: number
   /** Called when the connection has accepted the last byte. */
   onSent: () => void
   readonly #wire: ReplyWire
   readonly #share: ConnectionShare
   readonly #make: () => StreamReply
   #frame: ReplyFrame | undefined
-  #data: Uint8Array | undefined
+  #kept: Section | undefined
+  #totalBytes = 0
   #writtenBytes = 0
   #isStopped = false
 
   /**
    * @param make returns the same value at each call
-   * @param leaseBytes the size of the reply if `make` decompresses the value into a new buffer, and otherwise 0
+   * @param expandedBytes the size of the reply if `make` decompresses the value into a new buffer, and otherwise 0
    */
   constructor(
     wire: ReplyWire,
     share: ConnectionShare,
     make: () => StreamReply,
-    leaseBytes: number,
+    expandedBytes: number,
     onSent: () => void,
   ) {
     this.#wire = wire
     this.#share = share
     this.#make = make
-    this.leaseBytes = leaseBytes
+    this.expandedBytes = expandedBytes
+    this.leaseBytes = expandedBytes
     this.onSent = onSent
   }
 
@@ -51,68 +63,91 @@ export class PiecewiseReply implements Borrower {
     return this.#writtenBytes > 0
   }
 
+  /** Whether some bytes have been written, but not all. */
+  get isPartial(): boolean {
+    return this.hasBegun && this.#writtenBytes < this.#totalBytes
+  }
+
   /** Sends the next piece, and after it the others. */
   proceed(): void {
-    // TLS may keep an encrypted copy of what a full connection cannot take.
-    if (this.leaseBytes === 0) this.#write(this.#share.connection?.isFull() ? ALLOWANCE_BYTES : undefined)
-    else if (this.#data === undefined) this.#share.budget.leases.ask(this)
-    else this.#write(ALLOWANCE_BYTES)
+    if (this.#kept === undefined && this.expandedBytes > 0) this.#share.budget.leases.ask(this)
+    else {
+      this.#kept ??= this.#build()
+      // TLS may keep an encrypted copy of what a full connection cannot take.
+      const isSmall = this.expandedBytes > 0 || this.#share.connection?.isFull()
+      this.#write(this.#kept, isSmall ? ALLOWANCE_BYTES : undefined)
+    }
   }
 
   /** Writes all that is left. The stream must have room for the whole reply. */
   sendRest(): void {
-    if (this.isPartial) this.#write(undefined)
+    if (this.isPartial)
+      this.#write(this.#kept?.end === this.#totalBytes ? this.#kept : this.#build(), undefined)
   }
 
   /** Sends no further piece. */
   stop(): void {
     this.#isStopped = true
-    this.#share.budget.leases.release(this)
-    this.#data = undefined
+    this.#release()
   }
 
   onGranted(): void {
-    this.#write(ALLOWANCE_BYTES)
+    const whole = this.#build()
+    if (this.leaseBytes === this.expandedBytes) this.#kept = whole
+    else {
+      const start = this.#writtenBytes
+      const end = Math.min(whole.end, start + this.leaseBytes)
+      this.#kept = { parts: [copyOf(slice(whole.parts, start, end))], start, end }
+      free(whole)
+    }
+    this.proceed()
   }
 
   onRevoked(): void {
-    if (this.#data?.length) freeResult(this.#data)
-    this.#data = undefined
+    free(this.#kept)
+    this.#kept = undefined
+    this.leaseBytes = Math.min(this.expandedBytes, SECTION_BYTES)
   }
 
-  /** @param bytesMax if undefined, the rest is written without a copy */
-  #write(bytesMax: number | undefined): void {
-    const parts = this.#parts()
+  #release(): void {
+    this.#share.budget.leases.release(this)
+    this.#kept = undefined
+  }
+
+  /** @param bytesMax if undefined, the rest of the section is written without a copy */
+  #write(section: Section, bytesMax: number | undefined): void {
     // The first piece checks the caller's credentials, which can end the stream.
     if (this.#isStopped) return
-    const totalBytes = lengthOf(parts)
-    const end = Math.min(totalBytes, this.#writtenBytes + (bytesMax ?? totalBytes))
-    const isCopied = this.leaseBytes > 0 && bytesMax !== undefined
-    const views = slice(parts, this.#writtenBytes, end)
+    const end = Math.min(section.end, this.#writtenBytes + (bytesMax ?? section.end))
+    const isCopied = this.expandedBytes > 0 && bytesMax !== undefined
+    const views = slice(section.parts, this.#writtenBytes - section.start, end - section.start)
     const piece = isCopied ? [copyOf(views)] : views
     this.#writtenBytes = end
-    this.isPartial = end < totalBytes
-    if (!this.isPartial) {
-      if (isCopied) this.onRevoked()
-      this.stop()
+    if (end === section.end) {
+      if (isCopied) free(section)
+      this.#release()
     }
     this.#wire.write(piece, () => {
-      if (end === totalBytes) this.onSent()
-      else if (!this.#isStopped) {
+      if (end === this.#totalBytes) this.onSent()
+      else if (this.isPartial && !this.#isStopped) {
         this.#share.budget.leases.noteProgress(this)
         this.proceed()
       }
     })
   }
 
-  #parts(): Uint8Array[] {
-    if (this.#data === undefined || this.#frame === undefined) {
-      const reply = this.#make()
-      this.#frame ??= this.#wire.frame(reply)
-      this.#data = dataOf(reply)
-    }
-    return [this.#frame.head, this.#data, this.#frame.tail]
+  #build(): Section {
+    const reply = this.#make()
+    const data = dataOf(reply)
+    this.#frame ??= this.#wire.frame(reply)
+    const parts = [this.#frame.head, data, this.#frame.tail]
+    this.#totalBytes = lengthOf(parts)
+    return { parts, start: 0, end: this.#totalBytes, expanded: this.expandedBytes > 0 ? data : undefined }
   }
+}
+
+function free(section: Section | undefined): void {
+  if (section?.expanded?.length) freeResult(section.expanded)
 }
 
 function lengthOf(parts: readonly Uint8Array[]): number {

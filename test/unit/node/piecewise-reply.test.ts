@@ -5,6 +5,7 @@ import { expect, it } from 'vitest'
 import { frameOf } from '../../../src/adapters/grpc/server/reply-frame.ts'
 import { ALLOWANCE_BYTES, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { LENT_BYTES_MAX } from '../../../src/kernel/memory/reply-leases.ts'
+import type { Http2Connection } from '../../../src/kernel/memory/sibling-streams.ts'
 import { type Content, Outbox } from '../../../src/node/gateway/outbox.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { dataOf, type StreamReply } from '../../../src/wire/services/cache-streams.ts'
@@ -29,16 +30,20 @@ function fullNode() {
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
 
   /** Opens a stream whose caller takes `windowBytes`, with `delayMs` for each write, and then pauses. */
-  function open(windowBytes = Number.POSITIVE_INFINITY, delayMs = 1) {
+  function open(windowBytes = Number.POSITIVE_INFINITY, delayMs = 1, connection?: Http2Connection) {
     const seen = { parts: [] as Uint8Array[], bytes: 0, isReset: false, isCancelled: false }
     function write(parts: readonly Uint8Array[], sent: () => void): void {
       for (const { length } of parts) seen.bytes += length
       seen.parts.push(...parts)
-      if (seen.bytes <= windowBytes) time.after(delayMs, sent)
+      if (seen.bytes > windowBytes) return
+      if (delayMs === 0) time.nextTurn(sent)
+      else time.after(delayMs, sent)
     }
+    const share = budget.open(`stream:${budget.connectionCount}`)
+    share.connection = connection
     const outbox = new Outbox(
       (reply, sent) => ('started' in reply ? sent() : write(partsOf(reply), sent)),
-      budget.open(`stream:${budget.connectionCount}`),
+      share,
       () => {
         seen.isCancelled = true
         outbox.close()
@@ -149,7 +154,7 @@ it.for([0, 65_535, 500_000])(
     const { time, budget, open, pause } = fullNode()
     pause(50)
     let builtCount = 0
-    const streams = Array.from({ length: 40 }, (_, at) => open(at % 2 === 0 ? windowBytes : undefined))
+    const streams = Array.from({ length: 40 }, (_, at) => open(at % 2 === 0 ? windowBytes : undefined, 0))
     const make = () => {
       builtCount++
       return replyWith(900_000, 'x')
@@ -161,18 +166,48 @@ it.for([0, 65_535, 500_000])(
   },
 )
 
-it('a distant reader keeps its lease after a few revocations, although others wait', async () => {
+it('a near reader does not wait for the network of distant ones', async () => {
+  const { time, budget, open, pause } = fullNode()
+  pause(50)
+  const distant = Array.from({ length: 40 }, () => open(undefined, 50))
+  for (const { outbox } of distant) outbox.add(() => replyWith(300_000, 'far'), 4000, 296_000)
+  await time.advance(200)
+  const near = open(undefined, 0)
+  near.outbox.add(() => replyWith(200_000, 'near'), 4000, 196_000)
+  await time.advance(1)
+  expect(near.seen.bytes).toBeGreaterThan(200_000)
+  await time.advance(1000)
+  const whole = Buffer.concat(partsOf(replyWith(300_000, 'far')))
+  expect(distant.filter(({ seen }) => !whole.equals(Buffer.concat(seen.parts))).length).toBe(0)
+  budget.close()
+})
+
+it('a few distant readers of very large values have them decompressed once for each 256 KiB', async () => {
   const { time, budget, open, pause } = fullNode()
   pause(50)
   let builtCount = 0
   const make = () => {
     builtCount++
-    return replyWith(900_000, 'x')
+    return replyWith(2 ** 21, 'abcde')
   }
-  for (let count = 0; count < 10; count++) open(undefined, 20).outbox.add(make, 4000, 896_000)
-  await time.advance(1500)
-  expect(builtCount).toBeGreaterThan(10)
-  expect(builtCount).toBeLessThanOrEqual(10 * 4)
+  const readers = Array.from({ length: 8 }, () => open(undefined, 5))
+  for (const { outbox } of readers) outbox.add(make, 9000, 2 ** 21 - 9000)
+  await time.advance(1000)
+  expect(builtCount).toBeLessThanOrEqual(8 * 9)
+  const whole = Buffer.concat(partsOf(make()))
+  expect(readers.filter(({ seen }) => !whole.equals(Buffer.concat(seen.parts))).length).toBe(0)
+  budget.close()
+})
+
+it('a slow link is not cancelled early for streams that send their replies without room', async () => {
+  const { time, budget, open } = fullNode()
+  const slow = Array.from({ length: 9 }, () =>
+    open(undefined, 5000, { isFull: () => true, sentBytes: () => 0 }),
+  )
+  for (const { outbox } of slow) outbox.add(() => replyWith(1_000_000, 'x'), 4000, 996_000)
+  open(undefined, 1000).outbox.add(() => replyWith(200_000, 'x'), 4000, 196_000)
+  await time.advance(4000)
+  expect(slow.filter(({ seen }) => seen.isCancelled).length).toBe(0)
   budget.close()
 })
 
