@@ -16,7 +16,7 @@
  *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue. A feed
  *   that waits for room sends its reply in pieces meanwhile (reply-leases.ts), and so never needs to overtake.
  * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
- *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps another one waiting.
+ *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps a call waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
  *   streams hold much is *crowded*, and can keep the floor occupied for long. Other connections therefore go first, and
  *   have a second floor of their own. A paused stream cannot be told from a slow one while its connection is full.
