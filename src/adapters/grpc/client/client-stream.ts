@@ -96,9 +96,14 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
    */
   thawed(): void {
     if (!this.#isOfClient) return
-    clearTimeout(this.#pingDeadline)
-    this.#pingDeadline = undefined
-    this.#ping(this.#carrier, THAWED_PING_MS, true)
+    // The bytes that arrived during the freeze prove nothing, so they are read first. Any later bytes count as the answer,
+    // because a node that is short of memory may send signs of life instead of reading the ping.
+    setImmediate(() => {
+      if (this.state === 'aborted' || this.state === 'closed') return
+      clearTimeout(this.#pingDeadline)
+      this.#pingDeadline = undefined
+      this.#ping(this.#carrier, THAWED_PING_MS)
+    })
   }
 
   ping(timeoutMs: number = KEEPALIVE_TIMEOUT_MS): void {
@@ -111,7 +116,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     this.ping(EARLY_PING_MS)
   }
 
-  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mustReturn = false): void {
+  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number): void {
     if (way === undefined || this.#pingDeadline !== undefined) return
     const giveUp = (): void => {
       if (this.#pingDeadline !== deadline) return
@@ -131,7 +136,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       const onAlive = this.#onAlive
       this.#onAlive = undefined
       onAlive?.()
-    }, mustReturn)
+    })
   }
 
   protected override remoteEnded(): void {

@@ -31,8 +31,7 @@ export interface PingedSocket {
 export class DirectPings {
   readonly #socket: PingedSocket
   readonly #send: () => void
-  /** One element per unanswered PING, in order: the callback that waits for that PING's acknowledgement, if any. */
-  readonly #unanswered: ((() => void) | undefined)[] = []
+  #unansweredCount = 0
   /** The callbacks to run as soon as any bytes arrive. */
   #listeners: (() => void)[] | undefined
   readonly #sendSign: (() => void) | undefined
@@ -59,12 +58,11 @@ export class DirectPings {
   listen(onActivity: () => void): void {
     this.#listeners ??= []
     this.#listeners.push(onActivity)
-    if (this.#unanswered.length === 0) this.ping(undefined)
+    if (this.#unansweredCount === 0) this.#ping()
   }
 
-  /** Sends a PING, and calls `answered` when the acknowledgement of this particular PING arrives. */
-  ping(answered: (() => void) | undefined): void {
-    this.#unanswered.push(answered)
+  #ping(): void {
+    this.#unansweredCount++
     this.#send()
   }
 
@@ -73,8 +71,8 @@ export class DirectPings {
    * @returns false if no PING was unanswered
    */
   takeAnswer(): boolean {
-    if (this.#unanswered.length === 0) return false
-    this.#unanswered.shift()?.()
+    if (this.#unansweredCount === 0) return false
+    this.#unansweredCount--
     return true
   }
 
@@ -96,7 +94,7 @@ export class DirectPings {
     const isQuiet = bytesWritten === this.#writtenAtCheck && writableLength === 0
     this.#checkedMs = Math.floor(nowMs)
     this.#writtenAtCheck = bytesWritten
-    if (isQuiet && this.#unanswered.length < UNANSWERED_MAX) this.ping(undefined)
+    if (isQuiet && this.#unansweredCount < UNANSWERED_MAX) this.#ping()
   }
 
   /** While the socket is not read, the peer's PINGs wait in the kernel, so signs of life replace the answers. */

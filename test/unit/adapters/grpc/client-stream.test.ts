@@ -1,14 +1,21 @@
 /**
  * Tests the conditions under which a node's stream to another node expects incoming data (`expectsData`). If such a
- * stream stays silent, the node checks it with a ping.
+ * stream stays silent, the node checks it with a ping. Also tests the ping with which a client checks its stream after a freeze.
  */
 
 import { once } from 'node:events'
 import { createServer, type ServerHttp2Stream } from 'node:http2'
-import type { AddressInfo } from 'node:net'
+import { type AddressInfo, createServer as createTcpServer } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { GrpcClientStream } from '../../../../src/adapters/grpc/client/client-stream.ts'
 import { GrpcDialer } from '../../../../src/adapters/grpc/client/dialer.ts'
+import {
+  RESPONSE,
+  SETTINGS,
+  SETTINGS_ACK,
+  SIGN_OF_LIFE,
+} from '../../../../src/adapters/grpc/direct/frames.ts'
 
 /** A gRPC message with a frame of one byte. */
 const ANSWER = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0xb2)
@@ -61,4 +68,47 @@ it('expectsData stays true after a received frame if the stream still has unsent
   expect(stream.send(new Uint8Array(1024 * 1024))).toBe(false)
   await answer()
   expect(stream.expectsData).toBe(true)
+})
+
+it.for([
+  { isAlive: true, outcome: 'keeps a node that reads no pings but sends signs of life' },
+  { isAlive: false, outcome: 'gives up a node whose last bytes arrived during the freeze' },
+])('a client that was frozen $outcome', async ({ isAlive }) => {
+  const server = createTcpServer()
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  // The cast is safe, because a server on a TCP port always has an `AddressInfo` address.
+  const { port } = server.address() as AddressInfo
+  const handler = { frame() {}, drained() {}, closed: vi.fn() }
+  const stream = new GrpcClientStream(
+    `127.0.0.1:${port}`,
+    { service: 'cache', connectTimeoutMs: 30_000 },
+    handler,
+    { tls: undefined, isDirect: true, dialer: new GrpcDialer() },
+    () => {},
+  )
+  const [node] = await once(server, 'connection')
+  onTestFinished(() => {
+    stream.close(true)
+    node.destroy()
+    server.close()
+  })
+  node.on('error', () => {}).setNoDelay()
+  await once(node, 'data')
+  node.write(SETTINGS)
+  await once(node, 'data')
+  node.write(Buffer.concat([SETTINGS_ACK, RESPONSE]))
+
+  // Like the keepalive, the test reports the freeze from a timer, and so before the waiting bytes are read.
+  await sleep(10)
+  node.write(SIGN_OF_LIFE)
+  stream.thawed()
+  for (let count = 0; count < 10; count++) {
+    await sleep(100)
+    if (isAlive) node.write(SIGN_OF_LIFE)
+  }
+  if (isAlive) expect(handler.closed).not.toHaveBeenCalled()
+  else
+    await expect
+      .poll(() => handler.closed.mock.calls[0]?.[0].message, { timeout: 10_000 })
+      .toMatch(/ping within 500 ms/)
 })
