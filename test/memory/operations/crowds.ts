@@ -37,10 +37,16 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   const value = randomBytes(crowd.valueBytes)
   const entries = keysOf(crowd).map((key) => [key, value] as const)
   await source.region(REGION).mset(entries)
+  // The connections, and the backlog that watches need, take their room before the entries are counted. Each watcher
+  // reads the log of all writes, so a single one stands in for the crowd during most of them.
+  const isWatching = crowd.activity === 'watch'
+  if (isWatching) {
+    await using _watch = await source.region(REGION).watch({ pattern: '{crowd}:*' })
+    await pages.writeShareOfLimit(1 / 2)
+  }
   using members = startCrowd(crowd, scene)
   await nextMessage(members)
-  // The connections, and the backlog that watches need, take their room before the entries are counted.
-  await pages.writeShareOfLimit(1 / 2)
+  await pages.writeShareOfLimit(isWatching ? 1 / 64 : 1 / 2)
   await sleep(SETTLE_MS)
   const before = await cache.stats()
 
