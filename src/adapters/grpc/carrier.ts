@@ -84,9 +84,11 @@ export interface DialledCarrier extends Carrier {
   onAnswer: (refusal?: CacheError) => void
   /**
    * Sends an HTTP/2 PING to the next hop, which may be a proxy. With ringcache's own HTTP/2 implementation (direct/),
-   * any incoming data counts as the answer.
+   * any incoming data normally counts as the answer.
+   * @param mustReturn if true, only this PING's acknowledgement counts as the answer. Use this if old data may be
+   * waiting in the socket, because such data does not prove that the peer is still alive.
    */
-  ping(answered: () => void): void
+  ping(answered: () => void, mustReturn?: boolean): void
   /** Returns the error that ended the stream, or undefined if the node ended the stream normally. */
   failure(): CacheError | undefined
   /** Closes the connection. */

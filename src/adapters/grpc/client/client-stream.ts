@@ -96,14 +96,9 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
    */
   thawed(): void {
     if (!this.#isOfClient) return
-    // The bytes that arrived during the freeze prove nothing, so they are read first. Any later bytes count as the answer,
-    // because a node that is short of memory may send signs of life instead of reading the ping.
-    setImmediate(() => {
-      if (this.state === 'aborted' || this.state === 'closed') return
-      clearTimeout(this.#pingDeadline)
-      this.#pingDeadline = undefined
-      this.#ping(this.#carrier, THAWED_PING_MS)
-    })
+    clearTimeout(this.#pingDeadline)
+    this.#pingDeadline = undefined
+    this.#ping(this.#carrier, THAWED_PING_MS, true)
   }
 
   ping(timeoutMs: number = KEEPALIVE_TIMEOUT_MS): void {
@@ -116,18 +111,28 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     this.ping(EARLY_PING_MS)
   }
 
-  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number): void {
+  /**
+   * @param mayHaveOldBytes whether bytes from before a freeze may still arrive. They prove nothing, so at first only the
+   * ping's own acknowledgement counts, and other bytes merely restart the timeout. Bytes that keep arriving for longer than
+   * the timeout count too, because a node that is short of memory sends signs of life instead of reading the ping.
+   */
+  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mayHaveOldBytes = false): void {
     if (way === undefined || this.#pingDeadline !== undefined) return
+    let isOverdue = false
+    let firstBytesMs: number | undefined
     const giveUp = (): void => {
-      if (this.#pingDeadline !== deadline) return
+      if (this.#pingDeadline !== deadline || !isOverdue) return
       const message = `${this.#address} did not answer a ping within ${timeoutMs} ms`
       this.abort(new CacheError('UNAVAILABLE', message, { node: this.#address, failure: 'timeout' }))
     }
     // Defer the timeout with `setImmediate`, so that pending input is read first. After a stall of the event loop,
     // timers run before input is read.
-    const deadline: NodeJS.Timeout = setTimeout(() => setImmediate(giveUp), timeoutMs)
+    const deadline: NodeJS.Timeout = setTimeout(() => {
+      isOverdue = true
+      setImmediate(giveUp)
+    }, timeoutMs)
     this.#pingDeadline = deadline
-    way.ping(() => {
+    const onAnswer = (): void => {
       clearTimeout(deadline)
       if (this.#pingDeadline === deadline) this.#pingDeadline = undefined
       this.#isPingAnswered = true
@@ -136,7 +141,19 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       const onAlive = this.#onAlive
       this.#onAlive = undefined
       onAlive?.()
-    })
+    }
+    const onBytes = (): void => {
+      if (this.#pingDeadline !== deadline) return
+      firstBytesMs ??= performance.now()
+      if (performance.now() - firstBytesMs >= timeoutMs) onAnswer()
+      else {
+        isOverdue = false
+        deadline.refresh()
+        way.ping(onBytes)
+      }
+    }
+    way.ping(onAnswer, mayHaveOldBytes)
+    if (mayHaveOldBytes) way.ping(onBytes)
   }
 
   protected override remoteEnded(): void {

@@ -152,8 +152,9 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     this.#stopOrStartReading()
   }
 
-  ping(answered: () => void): void {
-    this.#pings.listen(answered)
+  ping(answered: () => void, mustReturn = false): void {
+    if (mustReturn) this.#pings.ping(answered)
+    else this.#pings.listen(answered)
   }
 
   /**

@@ -31,7 +31,8 @@ export interface PingedSocket {
 export class DirectPings {
   readonly #socket: PingedSocket
   readonly #send: () => void
-  #unansweredCount = 0
+  /** One element per unanswered PING, in order: the callback that waits for that PING's acknowledgement, if any. */
+  readonly #unanswered: ((() => void) | undefined)[] = []
   /** The callbacks to run as soon as any bytes arrive. */
   #listeners: (() => void)[] | undefined
   readonly #sendSign: (() => void) | undefined
@@ -58,11 +59,12 @@ export class DirectPings {
   listen(onActivity: () => void): void {
     this.#listeners ??= []
     this.#listeners.push(onActivity)
-    if (this.#unansweredCount === 0) this.#ping()
+    if (this.#unanswered.length === 0) this.ping(undefined)
   }
 
-  #ping(): void {
-    this.#unansweredCount++
+  /** Sends a PING, and calls `answered` when the acknowledgement of this particular PING arrives. */
+  ping(answered: (() => void) | undefined): void {
+    this.#unanswered.push(answered)
     this.#send()
   }
 
@@ -71,8 +73,8 @@ export class DirectPings {
    * @returns false if no PING was unanswered
    */
   takeAnswer(): boolean {
-    if (this.#unansweredCount === 0) return false
-    this.#unansweredCount--
+    if (this.#unanswered.length === 0) return false
+    this.#unanswered.shift()?.()
     return true
   }
 
@@ -94,7 +96,7 @@ export class DirectPings {
     const isQuiet = bytesWritten === this.#writtenAtCheck && writableLength === 0
     this.#checkedMs = Math.floor(nowMs)
     this.#writtenAtCheck = bytesWritten
-    if (isQuiet && this.#unansweredCount < UNANSWERED_MAX) this.#ping()
+    if (isQuiet && this.#unanswered.length < UNANSWERED_MAX) this.ping(undefined)
   }
 
   /** While the socket is not read, the peer's PINGs wait in the kernel, so signs of life replace the answers. */

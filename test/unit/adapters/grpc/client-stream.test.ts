@@ -102,6 +102,9 @@ it.for([
   await sleep(10)
   node.write(SIGN_OF_LIFE)
   stream.thawed()
+  // A proxy can hold more old bytes, which follow once the socket has room.
+  await sleep(1)
+  node.write(SIGN_OF_LIFE)
   for (let count = 0; count < 10; count++) {
     await sleep(100)
     if (isAlive) node.write(SIGN_OF_LIFE)
