@@ -15,6 +15,11 @@ const JOINING_MAX = 10
 const PAUSE_MS = 6000
 const SLOW_PAUSE_MS = 300
 const RUN_MS = 100
+/**
+ * So many slow members begin in one turn of the event loop. The writes of 512 take 5 s of CPU time, and a node drops the
+ * connections of a process that answers no ping for 6 s.
+ */
+const SLOW_BEGINNING_MAX = 128
 /** Listeners are done when nothing has arrived for this long. */
 const QUIET_MS = 1000
 
@@ -40,7 +45,13 @@ process.send?.('connected')
 
 await once(process, 'message')
 const sourceEnded = once(process, 'message')
-const running = Promise.allSettled(works.map((work) => work()))
+const outcomes: Promise<PromiseSettledResult<unknown>[]>[] = []
+const beginningMax = crowd.pace === 'slow' ? SLOW_BEGINNING_MAX : works.length
+for (let at = 0; at < works.length; at += beginningMax) {
+  if (at > 0) await sleep(1)
+  outcomes.push(Promise.allSettled(works.slice(at, at + beginningMax).map((work) => work())))
+}
+const running = Promise.all(outcomes).then((groups) => groups.flat())
 if (crowd.pace === 'slow') setInterval(() => standStill(SLOW_PAUSE_MS), SLOW_PAUSE_MS + RUN_MS)
 if (crowd.pace === 'paused') setTimeout(() => standStill(PAUSE_MS), 1)
 const [results] = await Promise.all([running, sourceEnded])
