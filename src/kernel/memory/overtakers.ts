@@ -41,7 +41,7 @@ export class Overtakers<Connection> {
     this.#checksWithoutStall = 0
     const newest = waiting.at(-1)
     if (newest === undefined) return
-    let busiest = newest
+    let busiest: Connection = newest
     for (const one of waiting) if (this.#progressOf(one) > this.#progressOf(busiest)) busiest = one
     for (const one of new Set([busiest, newest])) {
       if (!this.#hasRoom) return
