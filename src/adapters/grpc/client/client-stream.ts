@@ -22,6 +22,8 @@ const CONNECT_TIMEOUT_MS = 1_000
  * requests. The timeout is short, so that a lost connection is replaced before the next cache call times out.
  */
 const THAWED_PING_MS = 500
+/** Old signs of life arrive together, while new ones are 150 ms apart (direct/direct-pings.ts). */
+const SIGN_GAP_MS = 100
 const PINGS_UNTIL_REST = 2
 /**
  * The timeout of a ping that `checkAlive` sends, up to half a second into a silence. The stream then ends no sooner
@@ -112,14 +114,14 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
   }
 
   /**
-   * @param mayHaveOldBytes whether bytes from before a freeze may still arrive. They prove nothing, so at first only the
-   * ping's own acknowledgement counts, and other bytes merely restart the timeout. Bytes that keep arriving for longer than
-   * the timeout count too, because a node that is short of memory sends signs of life instead of reading the ping.
+   * @param mayHaveOldBytes whether bytes from before a freeze may still arrive. They prove nothing, so the ping's own
+   * acknowledgement is needed. But a node that is short of memory sends signs of life instead of reading the ping. The first
+   * of them may be old, and merely restarts the timeout. One that follows after SIGN_GAP_MS counts as the answer.
    */
   #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mayHaveOldBytes = false): void {
     if (way === undefined || this.#pingDeadline !== undefined) return
     let isOverdue = false
-    let firstBytesMs: number | undefined
+    let firstSignMs: number | undefined
     const giveUp = (): void => {
       if (this.#pingDeadline !== deadline || !isOverdue) return
       const message = `${this.#address} did not answer a ping within ${timeoutMs} ms`
@@ -142,18 +144,15 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       this.#onAlive = undefined
       onAlive?.()
     }
-    const onBytes = (): void => {
+    const onSigns = (): void => {
       if (this.#pingDeadline !== deadline) return
-      firstBytesMs ??= performance.now()
-      if (performance.now() - firstBytesMs >= timeoutMs) onAnswer()
-      else {
+      if (firstSignMs === undefined) {
+        firstSignMs = performance.now()
         isOverdue = false
         deadline.refresh()
-        way.ping(onBytes)
-      }
+      } else if (performance.now() - firstSignMs >= SIGN_GAP_MS) onAnswer()
     }
-    way.ping(onAnswer, mayHaveOldBytes)
-    if (mayHaveOldBytes) way.ping(onBytes)
+    way.ping(onAnswer, mayHaveOldBytes ? onSigns : undefined)
   }
 
   protected override remoteEnded(): void {

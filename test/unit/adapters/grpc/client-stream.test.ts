@@ -6,7 +6,7 @@
 import { once } from 'node:events'
 import { createServer, type ServerHttp2Stream } from 'node:http2'
 import { type AddressInfo, createServer as createTcpServer } from 'node:net'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { GrpcClientStream } from '../../../../src/adapters/grpc/client/client-stream.ts'
 import { GrpcDialer } from '../../../../src/adapters/grpc/client/dialer.ts'
@@ -70,10 +70,19 @@ it('expectsData stays true after a received frame if the stream still has unsent
   expect(stream.expectsData).toBe(true)
 })
 
+/** A DATA frame with one message. */
+const DATA = Buffer.from([0, 0, ANSWER.length, 0, 0, 0, 0, 0, 1, ...ANSWER])
+
 it.for([
-  { isAlive: true, outcome: 'keeps a node that reads no pings but sends signs of life' },
+  { isAlive: true, outcome: 'keeps a node that reads no pings but sends signs of life', later: SIGN_OF_LIFE },
   { isAlive: false, outcome: 'gives up a node whose last bytes arrived during the freeze' },
-])('a client that was frozen $outcome', async ({ isAlive }) => {
+  { isAlive: false, outcome: 'gives up a node whose old messages keep arriving', later: DATA },
+  {
+    isAlive: false,
+    outcome: 'gives up a node whose old messages have signs of life between them',
+    later: Buffer.concat([DATA, SIGN_OF_LIFE]),
+  },
+])('a client that was frozen $outcome', async ({ isAlive, later }) => {
   const server = createTcpServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')
   // The cast is safe, because a server on a TCP port always has an `AddressInfo` address.
@@ -102,12 +111,17 @@ it.for([
   await sleep(10)
   node.write(SIGN_OF_LIFE)
   stream.thawed()
-  // A proxy can hold more old bytes, which follow once the socket has room.
+  // A proxy can hold more old bytes, which follow once the socket has room. The clock stands still meanwhile, because
+  // on a busy machine the two reads could lie far apart.
+  const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now())
   await sleep(1)
   node.write(SIGN_OF_LIFE)
+  await sleep(1)
+  await setImmediate()
+  clock.mockRestore()
   for (let count = 0; count < 10; count++) {
     await sleep(100)
-    if (isAlive) node.write(SIGN_OF_LIFE)
+    if (later !== undefined) node.write(later)
   }
   if (isAlive) expect(handler.closed).not.toHaveBeenCalled()
   else
