@@ -85,11 +85,10 @@ export interface DialledCarrier extends Carrier {
   /**
    * Sends an HTTP/2 PING to the next hop, which may be a proxy. With ringcache's own HTTP/2 implementation (direct/),
    * any incoming data normally counts as the answer.
-   * @param onSigns if given, only this PING's acknowledgement counts as the answer. Use this if old data may be
-   * waiting in the socket, because such data does not prove that the peer is still alive. With ringcache's own
-   * implementation, it is called after each later read that holds nothing but signs of life.
+   * @param mustReturn if true, only this PING's acknowledgement counts as the answer. Use this if old data may be
+   * waiting in the socket, because such data does not prove that the peer is still alive.
    */
-  ping(answered: () => void, onSigns?: () => void): void
+  ping(answered: () => void, mustReturn?: boolean): void
   /** Returns the error that ended the stream, or undefined if the node ended the stream normally. */
   failure(): CacheError | undefined
   /** Closes the connection. */

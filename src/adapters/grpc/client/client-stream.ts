@@ -22,8 +22,6 @@ const CONNECT_TIMEOUT_MS = 1_000
  * requests. The timeout is short, so that a lost connection is replaced before the next cache call times out.
  */
 const THAWED_PING_MS = 500
-/** Old signs of life arrive together, while new ones are 150 ms apart (direct/direct-pings.ts). */
-const SIGN_GAP_MS = 100
 const PINGS_UNTIL_REST = 2
 /**
  * The timeout of a ping that `checkAlive` sends, up to half a second into a silence. The stream then ends no sooner
@@ -93,6 +91,9 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
    * Behind a proxy, only the proxy is pinged, because a busy node could miss the short timeout. That check is enough:
    * if the node had dropped the stream, the proxy would have ended the stream too.
    *
+   * A node that is short of memory may not read the ping, and the client then connects again. Its signs of life do not
+   * count, because they cannot be told from old ones, and a dead connection that passes fails calls for seconds.
+   *
    * Connections between nodes are not checked here. Nodes monitor each other by gossip, which takes such freezes into
    * account.
    */
@@ -113,28 +114,18 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     this.ping(EARLY_PING_MS)
   }
 
-  /**
-   * @param mayHaveOldBytes whether bytes from before a freeze may still arrive. They prove nothing, so the ping's own
-   * acknowledgement is needed. But a node that is short of memory sends signs of life instead of reading the ping. The first
-   * of them may be old, and merely restarts the timeout. One that follows after SIGN_GAP_MS counts as the answer.
-   */
-  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mayHaveOldBytes = false): void {
+  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mustReturn = false): void {
     if (way === undefined || this.#pingDeadline !== undefined) return
-    let isOverdue = false
-    let firstSignMs: number | undefined
     const giveUp = (): void => {
-      if (this.#pingDeadline !== deadline || !isOverdue) return
+      if (this.#pingDeadline !== deadline) return
       const message = `${this.#address} did not answer a ping within ${timeoutMs} ms`
       this.abort(new CacheError('UNAVAILABLE', message, { node: this.#address, failure: 'timeout' }))
     }
     // Defer the timeout with `setImmediate`, so that pending input is read first. After a stall of the event loop,
     // timers run before input is read.
-    const deadline: NodeJS.Timeout = setTimeout(() => {
-      isOverdue = true
-      setImmediate(giveUp)
-    }, timeoutMs)
+    const deadline: NodeJS.Timeout = setTimeout(() => setImmediate(giveUp), timeoutMs)
     this.#pingDeadline = deadline
-    const onAnswer = (): void => {
+    way.ping(() => {
       clearTimeout(deadline)
       if (this.#pingDeadline === deadline) this.#pingDeadline = undefined
       this.#isPingAnswered = true
@@ -143,16 +134,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       const onAlive = this.#onAlive
       this.#onAlive = undefined
       onAlive?.()
-    }
-    const onSigns = (): void => {
-      if (this.#pingDeadline !== deadline) return
-      if (firstSignMs === undefined) {
-        firstSignMs = performance.now()
-        isOverdue = false
-        deadline.refresh()
-      } else if (performance.now() - firstSignMs >= SIGN_GAP_MS) onAnswer()
-    }
-    way.ping(onAnswer, mayHaveOldBytes ? onSigns : undefined)
+    }, mustReturn)
   }
 
   protected override remoteEnded(): void {

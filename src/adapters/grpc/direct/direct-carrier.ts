@@ -66,9 +66,6 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   #hasActivity = true
   #hasSentSinceRead = false
   #queuedBytesAtCheck = 0
-  #onSigns: (() => void) | undefined
-  /** How many bytes of the current read are signs of life. */
-  #signBytes = 0
 
   /** @param lastFrame the frame with which this end signals that it has finished sending */
   protected constructor(socket: Socket, lastFrame: Buffer, isAccepted = false) {
@@ -155,10 +152,9 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     this.#stopOrStartReading()
   }
 
-  ping(answered: () => void, onSigns?: () => void): void {
-    this.#onSigns = onSigns
-    if (onSigns === undefined) this.#pings.listen(answered)
-    else this.#pings.ping(answered)
+  ping(answered: () => void, mustReturn = false): void {
+    if (mustReturn) this.#pings.ping(answered)
+    else this.#pings.listen(answered)
   }
 
   /**
@@ -203,7 +199,6 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     const id = frame.readUInt32BE(5)
     if (frame[3] === Type.windowUpdate && frame.length === HEADER_BYTES + 4 && id <= STREAM) {
       if (id === STREAM) this.#outflow.widen(frame.readUInt32BE(HEADER_BYTES))
-      else if (frame.equals(SIGN_OF_LIFE)) this.#signBytes += frame.length
     } else if (frame[3] === Type.goAway && frame.length >= HEADER_BYTES + 8 && id === CONNECTION) {
       // The GOAWAY frame holds the peer's reason for refusing the connection.
       this.broken ??= new Error(frame.toString('utf8', HEADER_BYTES + 8))
@@ -236,9 +231,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     this.#hasActivity = true
     this.#hasMore = end === bytes.length
     try {
-      this.#signBytes = 0
       this.readFrames(bytes, end)
-      if (this.#signBytes === end) this.#onSigns?.()
       this.#pings.arrived(this.#hasSentSinceRead)
       this.#hasSentSinceRead = false
       if (this.inflow.heldBytes > 0) this.#stopOrStartReading()

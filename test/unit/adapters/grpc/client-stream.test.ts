@@ -6,7 +6,7 @@
 import { once } from 'node:events'
 import { createServer, type ServerHttp2Stream } from 'node:http2'
 import { type AddressInfo, createServer as createTcpServer } from 'node:net'
-import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { GrpcClientStream } from '../../../../src/adapters/grpc/client/client-stream.ts'
 import { GrpcDialer } from '../../../../src/adapters/grpc/client/dialer.ts'
@@ -70,19 +70,7 @@ it('expectsData stays true after a received frame if the stream still has unsent
   expect(stream.expectsData).toBe(true)
 })
 
-/** A DATA frame with one message. */
-const DATA = Buffer.from([0, 0, ANSWER.length, 0, 0, 0, 0, 0, 1, ...ANSWER])
-
-it.for([
-  { isAlive: true, outcome: 'keeps a node that reads no pings but sends signs of life', later: SIGN_OF_LIFE },
-  { isAlive: false, outcome: 'gives up a node whose last bytes arrived during the freeze' },
-  { isAlive: false, outcome: 'gives up a node whose old messages keep arriving', later: DATA },
-  {
-    isAlive: false,
-    outcome: 'gives up a node whose old messages have signs of life between them',
-    later: Buffer.concat([DATA, SIGN_OF_LIFE]),
-  },
-])('a client that was frozen $outcome', async ({ isAlive, later }) => {
+it('a client that was frozen gives up a connection on which only old bytes arrive', async () => {
   const server = createTcpServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')
   // The cast is safe, because a server on a TCP port always has an `AddressInfo` address.
@@ -111,21 +99,13 @@ it.for([
   await sleep(10)
   node.write(SIGN_OF_LIFE)
   stream.thawed()
-  // A proxy can hold more old bytes, which follow once the socket has room. The clock stands still meanwhile, because
-  // on a busy machine the two reads could lie far apart.
-  const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now())
-  await sleep(1)
-  node.write(SIGN_OF_LIFE)
-  await sleep(1)
-  await setImmediate()
-  clock.mockRestore()
-  for (let count = 0; count < 10; count++) {
+  // A proxy can hold more old bytes, which follow bit by bit.
+  const data = Buffer.from([0, 0, ANSWER.length, 0, 0, 0, 0, 0, 1, ...ANSWER])
+  for (let count = 0; count < 7; count++) {
     await sleep(100)
-    if (later !== undefined) node.write(later)
+    node.write(count % 2 === 0 ? SIGN_OF_LIFE : data)
   }
-  if (isAlive) expect(handler.closed).not.toHaveBeenCalled()
-  else
-    await expect
-      .poll(() => handler.closed.mock.calls[0]?.[0].message, { timeout: 10_000 })
-      .toMatch(/ping within 500 ms/)
+  await expect
+    .poll(() => handler.closed.mock.calls[0]?.[0].message, { timeout: 10_000 })
+    .toMatch(/ping within 500 ms/)
 })
