@@ -4,7 +4,7 @@
 #   docker run --init --hostname node1 --stop-timeout 70 -p 127.0.0.1:7401:7401 -v ringcache:/app/data \
 #     -v ./docker/one-node.yaml:/etc/ringcache/cluster.yaml:ro ringcache
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
@@ -16,7 +16,7 @@ RUN npx tsc -p tsconfig.build.json --noCheck && node scripts/build-lib.mjs
 RUN node scripts/image-packages.mjs
 RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 ENV NODE_ENV=production
 ENV PATH=/app/bin:$PATH
 WORKDIR /app
@@ -41,6 +41,6 @@ HEALTHCHECK --interval=5s --timeout=5s --start-period=20s --retries=3 \
   CMD node /app/scripts/image-health.mjs --timeout 3s --address "${RINGCACHE_ADDRESS:-$(hostname):7401}"
 # SIGTERM stops the node in order; give it 10 s more than `snapshots.stopTimeout`.
 STOPSIGNAL SIGTERM
-# The young generation of Node.js 24 would take up to 128 MB of memory.limit.
+# The young generation of Node.js would take up to 128 MB of memory.limit.
 ENTRYPOINT ["node", "--max-semi-space-size=16", "/app/dist/cli/main.js"]
 CMD ["start", "--config", "/etc/ringcache/cluster.yaml", "--node", "node1"]

@@ -144,7 +144,7 @@ async function warmUp(
   options: Options,
 ): Promise<void> {
   const seconds = options.seconds / 5
-  for (let calls = 0; calls <= WARM_UP_CALLS_PER_SECOND * options.warmupSeconds; ) {
+  for (let calls = 0; calls <= WARM_UP_CALLS_PER_SECOND * options.warmupSeconds;) {
     const cells = await inTurns(subjects, value, call, seconds)
     calls += seconds * (cells[0] as Cell).callsPerSecond
   }

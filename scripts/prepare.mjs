@@ -182,7 +182,7 @@ function readJson(file) {
 function withLock(log, work) {
   fs.mkdirSync(lockFolder, { recursive: true })
   const giveUpAt = Date.now() + LOCK_WAIT_MS_MAX
-  for (let waiting = false; !takeLock(); ) {
+  for (let waiting = false; !takeLock();) {
     const owner = lockOwner()
     if (owner !== undefined && !isAlive(owner)) {
       dropDeadLock(owner)

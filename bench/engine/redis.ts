@@ -74,7 +74,7 @@ async function drive(socket: Socket, count: number, command: (i: number) => Buff
     if (answered >= awaited) wake()
   }
   socket.on('data', onData)
-  for (let i = 0; i < count; ) {
+  for (let i = 0; i < count;) {
     const parts: Buffer[] = []
     const end = Math.min(count, i + BATCH)
     for (; i < end; i++) parts.push(...command(i))

@@ -58,7 +58,7 @@ export async function localWrites(run: Run): Promise<void> {
 /** Makes sequential `set` calls for `WRITE_MS`, and returns the latency of each call. */
 async function latencies(cache: Cache): Promise<number[]> {
   const tookMs: number[] = []
-  for (const endMs = nowMs() + WRITE_MS; nowMs() < endMs; ) {
+  for (const endMs = nowMs() + WRITE_MS; nowMs() < endMs;) {
     const startMs = nowMs()
     await cache.set(`key:${tookMs.length}`, VALUE)
     tookMs.push(nowMs() - startMs)

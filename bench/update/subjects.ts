@@ -19,7 +19,7 @@ const TIMEOUT_MS = 2000
 const withItem = (items: readonly string[], item: string): string[] => [item, ...items].slice(0, ITEMS_MAX)
 
 async function repeat(attempt: () => Promise<boolean>): Promise<void> {
-  for (const endMs = performance.now() + TIMEOUT_MS; !(await attempt()); )
+  for (const endMs = performance.now() + TIMEOUT_MS; !(await attempt());)
     if (performance.now() > endMs) throw new Error('the loop has given up')
 }
 

@@ -51,10 +51,7 @@ This page lists what the package exports, and the types that those exports refer
 has examples, and [client behaviour](client.md) describes edge cases.`
 
 type Declaration =
-  | ts.FunctionDeclaration
-  | ts.ClassDeclaration
-  | ts.InterfaceDeclaration
-  | ts.TypeAliasDeclaration
+  ts.FunctionDeclaration | ts.ClassDeclaration | ts.InterfaceDeclaration | ts.TypeAliasDeclaration
 
 type Member = ts.ClassElement | ts.TypeElement
 

@@ -64,7 +64,7 @@ export async function bigKeys(link: AdminLink, options: BigKeyOptions): Promise<
   const bytesMin = parseBytes(options.threshold ?? 0, 'threshold')
   const done: api.ListBigKeysReply[] = []
   const silent: SilentNode[] = []
-  for (let round = await link.nodes.askAll('listBigKeys', request); ; ) {
+  for (let round = await link.nodes.askAll('listBigKeys', request); ;) {
     done.push(...round.answers.filter(({ searching }) => !searching))
     silent.push(...round.missing)
     const busy = round.answers.filter(({ searching }) => searching).map(({ nodeId }) => nodeId)

@@ -69,7 +69,7 @@ export async function leave(
   const api = link.nodes.any()
   await api[call]({ nodeId, undo, force })
   const patience = new WaitMonitor(link, options.signal)
-  for (let undoneCount = 0; ; ) {
+  for (let undoneCount = 0; ;) {
     const node = (await patience.ask(() => api.listNodes({}))).nodes.find(
       (one) => one.nodeId === String(nodeId),
     )

@@ -91,7 +91,7 @@ export class PartView implements SnapshotStore {
   }
 
   async *#recordsOf(source: Bytes, from: number, to: number): AsyncIterable<readonly [string, Uint8Array]> {
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const head = await source.take(FRAME_HEAD_BYTES)
       if (head === undefined) throw this.#damaged(`it ends at byte ${at} instead of ${to}`)
       const keyBytes = head.readUInt16LE(0)
@@ -209,7 +209,7 @@ class Bytes {
    */
   async take(bytes: number): Promise<Buffer | undefined> {
     const taken = Buffer.allocUnsafe(bytes)
-    for (let filled = 0; filled < bytes; ) {
+    for (let filled = 0; filled < bytes;) {
       if (this.#rest.length === 0) {
         const { done, value } = await this.#pieces.next()
         if (done === true) return undefined

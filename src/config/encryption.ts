@@ -13,9 +13,7 @@ export interface EncryptionSection {
 
 /** The source of the encryption keys. */
 export type EncryptionConfig =
-  | { readonly file: string }
-  | { readonly env: string }
-  | { readonly module: string }
+  { readonly file: string } | { readonly env: string } | { readonly module: string }
 
 export const encryptionSchema: Schema<EncryptionSection | undefined> = optional(
   section({

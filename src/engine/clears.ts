@@ -101,7 +101,7 @@ export class Clears {
   remove(partition: number, clear: PendingClear, fromHash: number, nextHash: number): number {
     const p = this.#catalog.partition(partition)
     const entries: EntryIndex[] = []
-    for (let hash = fromHash; hash < nextHash; ) hash = this.#index.collectFrom(p.directory, hash, entries)
+    for (let hash = fromHash; hash < nextHash;) hash = this.#index.collectFrom(p.directory, hash, entries)
     const cleared = entries.filter(
       (e) => this.#entries.hash(e) >>> 0 < nextHash && this.#entries.isClearedBy(e, clear),
     )

@@ -230,7 +230,7 @@ function forEachTag(
   to: number,
   visit: (start: number, end: number) => boolean,
 ): boolean {
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     let length = 0
     for (let shift = 0; at < to; shift += 7) {
       const byte = bytes[at++] as number

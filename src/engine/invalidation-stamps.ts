@@ -202,7 +202,7 @@ export class InvalidationStamps {
     const isWhole = since < journalStart
     const w = isWhole ? new ByteWriter(SECTION_BYTES) : this.#w
     const hashes = isWhole ? this.#allHashes() : this.#journal.slice(since - journalStart).values()
-    for (let next = hashes.next(); next.done !== true; ) {
+    for (let next = hashes.next(); next.done !== true;) {
       const timeMs = nowMs()
       w.clear()
       w.varint(this.#scopeLengths.size)
@@ -350,7 +350,7 @@ export class InvalidationStamps {
 
   /** Yields the hashes of all rows in bucket order, which stays the same if the table grows during the iteration. */
   *#allHashes(): Generator<number> {
-    for (let from = 0; from < HASHES && this.#hashes.length > 0; ) {
+    for (let from = 0; from < HASHES && this.#hashes.length > 0;) {
       const first = this.#bucket(from) * WAYS
       const floor = this.#floor(from)
       const hashes: number[] = []

@@ -194,7 +194,7 @@ export class KeyIndex {
     }
     // Close the gap by shifting later entries back. Linear probing stops at an empty slot, so it would otherwise miss
     // those entries.
-    for (let slot = hole; ; ) {
+    for (let slot = hole; ;) {
       if (++slot === SLOTS) slot = 0
       const moved = chunk[base + slot] as number
       if (moved === 0) break

@@ -109,7 +109,7 @@ export class LargeValues {
       ? segmentBytes
       : Math.max(2 * segmentBytes, memory.limitBytes * FREE_SHARE_MAX)
     if (this.#cursor === 0 && this.reusableBytes <= freeBytesMax) return false
-    for (let done = 0; done < bytesMax && this.#cursor < stored.length; )
+    for (let done = 0; done < bytesMax && this.#cursor < stored.length;)
       done += stored[this.#cursor++]?.compact(this.#full, this.#tails) ?? VISIT_BYTES
     if (this.#cursor >= stored.length) this.#cursor = 0
     return this.#cursor > 0
@@ -201,7 +201,7 @@ export class LargeValue {
   append(bytes: Uint8Array, start = 0, end: number = bytes.length): void {
     invariant(this.#references > 0, 'append to a released large value')
     invariant(this.#length + end - start <= this.totalBytes, 'append beyond the end of a large value')
-    for (let at = start; at < end; ) {
+    for (let at = start; at < end;) {
       const count = Math.min(end - at, this.contiguousBytes(this.#length))
       this.#place(this.#length, count).set(bytes.subarray(at, at + count))
       this.#length += count
@@ -249,7 +249,7 @@ export class LargeValue {
     )
     if (count <= this.contiguousBytes(offset)) return this.#place(offset, count)
     const copy = new Uint8Array(count)
-    for (let done = 0; done < count; ) {
+    for (let done = 0; done < count;) {
       const piece = Math.min(count - done, this.contiguousBytes(offset + done))
       copy.set(this.#place(offset + done, piece), done)
       done += piece
@@ -260,7 +260,7 @@ export class LargeValue {
   /** The appended bytes [offset, offset + count), as views that are valid while a reference is held. */
   views(offset: number, count: number): Uint8Array[] {
     const views: Uint8Array[] = []
-    for (let done = 0; done < count; ) {
+    for (let done = 0; done < count;) {
       const piece = Math.min(count - done, this.contiguousBytes(offset + done))
       views.push(this.view(offset + done, piece))
       done += piece
@@ -271,7 +271,7 @@ export class LargeValue {
   /** Appends the value's bytes to `writer`. */
   copy(writer: ByteWriter): void {
     writer.reserve(this.#length)
-    for (let done = 0; done < this.#length; ) {
+    for (let done = 0; done < this.#length;) {
       const piece = Math.min(this.#length - done, this.contiguousBytes(done))
       writer.raw(this.#place(done, piece))
       done += piece
@@ -280,7 +280,7 @@ export class LargeValue {
 
   equals(bytes: Uint8Array, start: number, end: number): boolean {
     if (end - start !== this.#length) return false
-    for (let offset = 0; offset < this.#length; ) {
+    for (let offset = 0; offset < this.#length;) {
       const piece = this.#place(offset, this.contiguousBytes(offset))
       for (let i = 0; i < piece.length; i++) if (piece[i] !== bytes[start + offset + i]) return false
       offset += piece.length

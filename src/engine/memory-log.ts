@@ -352,7 +352,7 @@ export class MemoryLog {
       const words = this.#words[segment]
       if (words === undefined) continue
       const filled = this.#filledWords[segment] as number
-      for (let at = 0; at < filled; ) {
+      for (let at = 0; at < filled;) {
         const count = recordWords(words, at)
         const location = segment * this.#segmentWords + at
         if (this.#table.location(words[at] as number) === location) yield { location, words: count }

@@ -90,7 +90,7 @@ export class PartitionTags {
       return found
     }
     while (p.primary && !this.#isIndexed(p)) this.#indexBuilder.slice((one) => one === p)
-    for (let from: number | undefined = 0; from !== undefined && found.length < limit; ) {
+    for (let from: number | undefined = 0; from !== undefined && found.length < limit;) {
       const page = this.#tags.find(p, regionId, tag, from, limit - found.length)
       found.push(...page.entries)
       from = page.next

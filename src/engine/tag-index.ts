@@ -73,13 +73,13 @@ class Leaf {
   find(tag: number): number {
     const { runs } = this
     let low = 0
-    for (let high = runs.length; low < high; ) {
+    for (let high = runs.length; low < high;) {
       let start = (low + high) >>> 1
       while ((runs[start] as number) < TAG) start--
       const held = runs[start] as number
       if (held === tag) return start
       if (held > tag) high = start
-      else for (low = start + 1; low < high && (runs[low] as number) < TAG; ) low++
+      else for (low = start + 1; low < high && (runs[low] as number) < TAG;) low++
     }
     return runs.length
   }

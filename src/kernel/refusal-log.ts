@@ -17,11 +17,7 @@ import type { Log } from './log.ts'
  * call, a Subscribe call or a Watch call.
  */
 type RefusalSubject =
-  | 'a connection'
-  | 'a client stream'
-  | 'a stream of a peer'
-  | 'an operation'
-  | 'a gRPC call'
+  'a connection' | 'a client stream' | 'a stream of a peer' | 'an operation' | 'a gRPC call'
 
 export interface Refusal {
   readonly code: string

@@ -124,10 +124,7 @@ interface Open {
 }
 
 type State =
-  | { readonly is: 'idle' | 'closed' }
-  | { readonly is: 'waiting'; readonly timer: Timer }
-  | Dialling
-  | Open
+  { readonly is: 'idle' | 'closed' } | { readonly is: 'waiting'; readonly timer: Timer } | Dialling | Open
 
 export class PeerStream {
   /** The peer to connect to. If the target is replaced, the next attempt uses the new target. */

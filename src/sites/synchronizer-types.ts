@@ -55,9 +55,7 @@ export interface SyncOptions {
 
 /** A key, a list of keys, or glob patterns. */
 export type SyncSelection =
-  | string
-  | { readonly keys: readonly string[] }
-  | { readonly pattern: string | readonly string[] }
+  string | { readonly keys: readonly string[] } | { readonly pattern: string | readonly string[] }
 
 export interface SyncProgress {
   /**

@@ -188,7 +188,7 @@ export class TagImporter {
     // after the next read.
     const known = joined(this.#wanted, before)
     this.#readings++
-    for (let isComplete = false; !isComplete; ) {
+    for (let isComplete = false; !isComplete;) {
       const { place } = this.#announcements
       const answer = await persist(this.#services, () => this.#announcedAfter(place))
       if (answer === undefined) return

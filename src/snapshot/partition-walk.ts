@@ -176,7 +176,7 @@ export class PartitionWalk implements PartitionWatcher {
     page.length = 0
     const pageEnd = engine.collectFrom(partition, this.#nextHash, page)
     page.sort((a, b) => engine.hash(a) - engine.hash(b))
-    for (let i = 0; i < page.length; ) {
+    for (let i = 0; i < page.length;) {
       const hash = engine.hash(page[i] as number) >>> 0
       if (!this.#advance(hash)) return pace.over
       let end = i + 1

@@ -267,7 +267,7 @@ export class SnapshotLibrary {
     engine.tags.setInvalidations(partition, invalidationsOf(read.summary))
     const loadUses = async (chain: SnapshotChain): Promise<void> => {
       for await (const { raw } of chain.uses(read.summary))
-        for (const r = new ByteReader(raw); r.remaining > 0; ) engine.uses.merge(partition, readUses(r))
+        for (const r = new ByteReader(raw); r.remaining > 0;) engine.uses.merge(partition, readUses(r))
     }
     await this.#reading(id, loadUses, options.records).catch((error: unknown) => {
       const why = toCacheError(error).message
@@ -378,7 +378,7 @@ export class SnapshotLibrary {
 
   async #find(): Promise<void> {
     const { store, log } = this.#ports
-    for (let from = EVERYTHING.from; ; ) {
+    for (let from = EVERYTHING.from; ;) {
       const key = await store.firstKey(from, EVERYTHING.to)
       if (key === undefined) break
       const id = idOfKey(key)
@@ -464,7 +464,7 @@ export class SnapshotLibrary {
 
   #chain(id: string, records: RecordSource = this.#ports.store): SnapshotChain {
     const manifests: SnapshotManifest[] = []
-    for (let at: string | null = id; at !== null; ) {
+    for (let at: string | null = id; at !== null;) {
       const manifest: SnapshotManifest = this.show(at)
       manifests.push(manifest)
       at = manifest.base

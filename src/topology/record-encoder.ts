@@ -62,7 +62,7 @@ export class RecordEncoder {
     const from = this.#bounds
     const bounds = new Uint32Array(partitions.length + 1)
     bounds[0] = w.length
-    for (let p = 0; p < partitions.length; ) {
+    for (let p = 0; p < partitions.length;) {
       if (partitions[p] !== before[p]) {
         writePartition(w, partitions[p] as PartitionRecord, this.#whole)
         bounds[++p] = w.length

@@ -30,8 +30,7 @@ export class CountedItems<T> implements AsyncIterable<T> {
  * it to the database query.
  */
 export type WarmSource<T> =
-  | Items<T>
-  | ((context: { readonly signal: AbortSignal }) => Items<T> | PromiseLike<Items<T>>)
+  Items<T> | ((context: { readonly signal: AbortSignal }) => Items<T> | PromiseLike<Items<T>>)
 
 /**
  * The options of a warming run. They select one of three modes:

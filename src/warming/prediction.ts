@@ -180,7 +180,7 @@ export class Prediction {
     }
     const { kind, batchSize } = this.#plan
     if (kind === 'read') return yield* likely
-    for (const keys = [...likely]; keys.length > 0; ) {
+    for (const keys = [...likely]; keys.length > 0;) {
       const batch = keys.splice(0, batchSize)
       const leftMs = await Promise.all(batch.map((key) => this.#services.cache.ttl(key)))
       yield* batch.filter((_, i) => (leftMs[i] ?? 0) < LASTING_MS)

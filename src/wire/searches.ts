@@ -55,7 +55,7 @@ export function writeAsked(
 export function readAsked(op: Operation, body: Uint8Array, partitionCount: number): AskedPartition[] {
   const r = new ByteReader(body, op.valueStart, op.valueEnd)
   const asked: AskedPartition[] = []
-  for (let next = 0; asked.length < op.count; ) {
+  for (let next = 0; asked.length < op.count;) {
     const partition = next + r.varint()
     if (partition >= partitionCount) {
       throw invalidArgument(`partition ${partition}; this cluster has partitions 0 to ${partitionCount - 1}`)

@@ -14,7 +14,7 @@ function bytesOf(text: string): Uint8Array {
 /** Yields `bytes` bytes of seeded, non-repeating content, in chunks of random sizes. */
 export async function* randomChunks(bytes: number, seed = 1): AsyncIterable<Uint8Array> {
   const random = new SeededRandom(seed)
-  for (let left = bytes; left > 0; ) {
+  for (let left = bytes; left > 0;) {
     const piece = new Uint8Array(Math.min(left, integerBetween(random, 1, 400_000)))
     for (let i = 0; i < piece.length; i += 97) piece[i] = random.uint32()
     left -= piece.length

@@ -191,7 +191,7 @@ async function shrinkInput(
   let best = input
   const endMs = performance.now() + SHRINKING_MS
   for (let size = Math.ceil(input.length / 2); size > 0; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let at = 0; at < best.length && performance.now() < endMs; ) {
+    for (let at = 0; at < best.length && performance.now() < endMs;) {
       const candidate = join(best.subarray(0, at), best.subarray(at + size))
       if (await fails(candidate)) best = candidate
       else at += size

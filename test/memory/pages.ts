@@ -49,7 +49,7 @@ export class Pages {
    */
   make(bytes: number, valueBytes?: number): [string, Buffer][] {
     const entries: [string, Buffer][] = []
-    for (let left = bytes; left > 0; ) {
+    for (let left = bytes; left > 0;) {
       const size = valueBytes ?? this.#nextSize()
       const key = `page:${this.#sizes.push(size) - 1}`
       entries.push([key, this.#values.make(key, size)])
@@ -89,7 +89,7 @@ export class Pages {
   /** Keeps writing until the acknowledged bytes reach the fraction `share` of `memory.limit`. */
   async writeShareOfLimit(share: number, options?: PourOptions): Promise<void> {
     let progressMs = performance.now()
-    for (let left = share * this.#plan.limitBytes; left > 0; ) {
+    for (let left = share * this.#plan.limitBytes; left > 0;) {
       const storedBytes = await this.write(MB, options)
       if (storedBytes > 0) progressMs = performance.now()
       assert(performance.now() - progressMs < PATIENT.timeout, 'writes make no progress')
@@ -100,7 +100,7 @@ export class Pages {
   /** Fills the nodes by writing in rounds until two rounds have caused evictions. */
   async fill(): Promise<void> {
     let before = await this.#cache.stats()
-    for (let evictingCount = 0; evictingCount < 2; ) {
+    for (let evictingCount = 0; evictingCount < 2;) {
       await this.writeShareOfLimit(1 / 64)
       const after = await this.#cache.stats()
       if (after.evictions > before.evictions) evictingCount++

@@ -64,7 +64,7 @@ export class Workload {
     })
     let stallMsMax = 0
     const repeat = async (turn: () => Promise<number | undefined>): Promise<void> => {
-      for (let sinceMs = performance.now(); ; ) {
+      for (let sinceMs = performance.now(); ;) {
         const isLast = performance.now() > endedMs
         const bytes = await this.#refusals.tolerate(turn())
         stallMsMax = Math.max(stallMsMax, performance.now() - sinceMs)

@@ -61,7 +61,6 @@ async function open(url: string, typed: string = url): Promise<Page> {
 
 const panel = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
 const expectPanelText = (page: Page, name: string, text: RegExp | string) =>
-  // biome-ignore lint/performance/useDomNodeTextContent: only the rendered text has white space between cells
   expect.poll(() => panel(page, name).innerText(), { interval: 100 }).toMatch(text)
 const openView = (page: Page, name: string) => page.getByRole('link', { name, exact: true }).press('Enter')
 

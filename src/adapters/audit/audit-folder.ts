@@ -68,7 +68,7 @@ export class AuditFolder implements AuditMedium {
     if (file === undefined || isInterrupted || this.#isFull(file, bytes.length))
       file = await this.#begin(first)
     file.attemptedBytes = Math.max(file.attemptedBytes, bytes.length)
-    for (let from = 0; from < bytes.length; ) {
+    for (let from = 0; from < bytes.length;) {
       const { bytesWritten } = await file.handle.write(bytes, from, bytes.length - from, file.bytes + from)
       from += bytesWritten
     }

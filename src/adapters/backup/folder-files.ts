@@ -58,7 +58,7 @@ export class FolderFiles {
   async write(file: number, at: number, pieces: readonly Uint8Array[]): Promise<void> {
     const { handle } = this.#fileOf(file)
     let end = at
-    for (let left = pieces; left.length > 0; ) {
+    for (let left = pieces; left.length > 0;) {
       const { bytesWritten } = await handle.writev(left, end)
       end += bytesWritten
       left = skipBytes(left, bytesWritten)

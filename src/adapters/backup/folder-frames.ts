@@ -72,7 +72,7 @@ export class FrameReader {
 
   push(chunk: Uint8Array): void {
     noteAllocated(chunk.length)
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const piece = chunk.subarray(at, at + this.#missing)
       at += piece.length
       this.#missing -= piece.length

@@ -193,7 +193,7 @@ export class LevelSnapshotStore implements SnapshotStore {
       await db.batch(keys.map((key) => ({ type: 'del' as const, key })))
       return keys.at(-1)
     }
-    for (let at: string | undefined = from; at !== undefined; )
+    for (let at: string | undefined = from; at !== undefined;)
       at = await this.#database.change('clearing', clearPart(at))
   }
 

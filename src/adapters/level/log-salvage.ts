@@ -39,7 +39,7 @@ export function changesBehindHole(log: Uint8Array): readonly DurableChange[] | u
   let hasHole = false
   let summed = 0
   let expected = 0
-  for (let at = 0; at + HEAD_BYTES <= bytes.length && summed < SUMMED_BYTES_MAX; ) {
+  for (let at = 0; at + HEAD_BYTES <= bytes.length && summed < SUMMED_BYTES_MAX;) {
     const end = at + HEAD_BYTES + bytes.readUInt16LE(at + 4)
     const type = bytes.readUInt8(at + 6)
     const canBe = type >= FULL && type <= LAST && end <= bytes.length

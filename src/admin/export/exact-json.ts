@@ -46,7 +46,7 @@ export function parseExactJson(text: string, largeIntegers: LargeIntegers, remed
 function convert(text: string, largeIntegers: LargeIntegers, remedy: string): string | undefined {
   const parts: string[] = []
   let copied = 0
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const char = text.charCodeAt(at)
     if (char === QUOTE) {
       at = endOfString(text, at)
@@ -97,7 +97,7 @@ function decimal(token: string): string {
 }
 
 function endOfString(text: string, start: number): number {
-  for (let from = start + 1; ; ) {
+  for (let from = start + 1; ;) {
     const end = text.indexOf('"', from)
     let slashes = 0
     while (text.charCodeAt(end - 1 - slashes) === BACKSLASH) slashes++

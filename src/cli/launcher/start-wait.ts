@@ -22,14 +22,7 @@ import { sleep } from '../../kernel/timing/sleep.ts'
  * - `foreign`: a node that the launcher has not started answers at the address.
  */
 export type LocalState =
-  | 'starting'
-  | 'waiting'
-  | 'joining'
-  | 'warming'
-  | 'blocked'
-  | 'serving'
-  | 'stopped'
-  | 'foreign'
+  'starting' | 'waiting' | 'joining' | 'warming' | 'blocked' | 'serving' | 'stopped' | 'foreign'
 
 export interface StartingNode {
   readonly id: string

@@ -6,9 +6,7 @@
 
 /** Selects entries by their tags, by a pattern for their stored keys, or by the prefix of their keys. */
 export type EntrySelection =
-  | { readonly tags: ReadonlySet<string> }
-  | { readonly pattern: Uint8Array }
-  | { readonly prefix: string }
+  { readonly tags: ReadonlySet<string> } | { readonly pattern: Uint8Array } | { readonly prefix: string }
 
 interface IndexedEntry {
   readonly key: string

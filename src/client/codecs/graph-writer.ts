@@ -274,7 +274,7 @@ class GraphWriter {
 
   #pathTo(parent: number, pathStep: string): string {
     let path = pathStep
-    for (let nodeIndex = parent; nodeIndex >= 0; ) {
+    for (let nodeIndex = parent; nodeIndex >= 0;) {
       const origin = this.#origins[nodeIndex] as Origin
       path = origin.step + path
       nodeIndex = origin.parent

@@ -34,7 +34,7 @@ export function compressSync(raw: Buffer): Buffer {
   let literalStart = 0
   const matchEndMax = raw.length - LAST_LITERAL_BYTES
   // The step grows while nothing matches, so that data which does not shrink takes little time.
-  for (let at = 0, misses = 32; at + LAST_MATCH_MARGIN_BYTES <= raw.length; ) {
+  for (let at = 0, misses = 32; at + LAST_MATCH_MARGIN_BYTES <= raw.length;) {
     const fourBytes = word(raw, at)
     const slot = Math.imul(fourBytes, 0x9e37_79b1) >>> 20
     // The slot has 12 bits, so it is inside the table.
@@ -92,7 +92,7 @@ export function uncompressSync(block: Buffer): Buffer {
   // The application may get these bytes as its value, so they must not lie in the pool that all buffers share.
   const raw = Buffer.allocUnsafeSlow(block.readUInt32LE(0))
   let end = 0
-  for (let at = PREFIX_BYTES; at < block.length; ) {
+  for (let at = PREFIX_BYTES; at < block.length;) {
     // The condition of the loop keeps the index inside the block.
     const token = block[at++] as number
     let literalBytes = token >> 4

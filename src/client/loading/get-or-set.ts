@@ -194,7 +194,7 @@ export class GetOrSet {
     let isSuperseded = false
     let request = miss.firstRequestNumber
     let ticket = 0
-    for (let sentMs = startMs; ; ) {
+    for (let sentMs = startMs; ;) {
       if (answer instanceof CacheError) {
         if (CALLER_ERROR_CODES.has(answer.code)) throw answer
         if (answer.code !== 'SERIALIZATION' || mode === FetchMode.reload)
@@ -269,7 +269,7 @@ export class GetOrSet {
   ): Promise<LoadOutcome | undefined> {
     const { call, firstRequestNumber } = miss
     const { region, key } = call
-    for (let previousLoad: LeasedLoad | undefined; ; ) {
+    for (let previousLoad: LeasedLoad | undefined; ;) {
       const load = this.#busyKeys.loadsOf(key)?.get(region, key)
       if (load === undefined || load === previousLoad) return undefined
       const end = await this.#awaitOutcome(load.end, Math.min(waitDeadlineMs, load.untilMs))

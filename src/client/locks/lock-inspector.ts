@@ -58,7 +58,7 @@ export class LockInspector {
   async #listPartition(partition: number): Promise<ListedLock[]> {
     const { core, region } = this.#calls
     const found: ListedLock[] = []
-    for (let cursor = 0; ; ) {
+    for (let cursor = 0; ;) {
       const call = new DescribedCall(core.deadline(undefined), describeLockPage(region, partition, cursor))
       const page = await submitCall(core, call)
       found.push(...page.locks)

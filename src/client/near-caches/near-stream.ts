@@ -215,7 +215,7 @@ export class NearStream implements EntryStream {
   }
 
   #onKeyChanged(record: number): void {
-    for (let entry = this.#entries.get(record); entry !== undefined; ) {
+    for (let entry = this.#entries.get(record); entry !== undefined;) {
       const { next } = entry
       this.#options.events.onKeyChanged(entry)
       entry.store.drop(entry)
@@ -224,7 +224,7 @@ export class NearStream implements EntryStream {
   }
 
   #onValueReplaced(record: number, replacement: Replacement): void {
-    for (let entry = this.#entries.get(record); entry !== undefined; ) {
+    for (let entry = this.#entries.get(record); entry !== undefined;) {
       const { next } = entry
       this.#options.events.onKeyChanged(entry)
       this.#options.tagged.remove(entry)

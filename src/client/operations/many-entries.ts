@@ -196,7 +196,7 @@ class SetManyCall {
   async #failUnsentEntries(reason: CacheError): Promise<void> {
     this.entries.stop()
     const sentEarly: PendingOutcomes[] = []
-    for (let count = PORTION_MAX; count === PORTION_MAX; ) {
+    for (let count = PORTION_MAX; count === PORTION_MAX;) {
       count = 0
       await this.entries.take(([key], earlyWrite) => {
         if (earlyWrite === undefined) this.#recordOutcome(key, reason)

@@ -131,7 +131,7 @@ export async function forEachPartitionPaced(
   const dueMs = core.clock.nowMs() + pacing.targetDurationMs
   let stepSize = pacing.partitions
   let previousStepMs = 0
-  for (let from = 0; from < partitionCount; ) {
+  for (let from = 0; from < partitionCount;) {
     const partitions = allPartitions.slice(from, from + stepSize)
     const startMs = core.clock.nowMs()
     await allAnswers(partitions.map(action))

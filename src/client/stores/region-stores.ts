@@ -114,7 +114,7 @@ export class RegionStores implements FeatureHooks {
       [...this.#byName.values()].map((store) => trackFailure(store, store.flusher?.close(store.queue))),
     )
     // A refused row may depend on a row that another region has just flushed, so retry while there is progress.
-    for (let previousFailureCount = this.#byName.size; failures.size < previousFailureCount; ) {
+    for (let previousFailureCount = this.#byName.size; failures.size < previousFailureCount;) {
       previousFailureCount = failures.size
       const storesWithRefusals = [...failures].filter(([, { code }]) => code === 'INVALID_ARGUMENT')
       await Promise.all(storesWithRefusals.map(([store]) => trackFailure(store, store.flusher?.flush())))

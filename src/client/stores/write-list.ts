@@ -26,7 +26,7 @@ export function writeList<T>(
     try {
       const pendingCheck = members.checkAll(calls.core.scheduler)
       if (pendingCheck !== undefined) await pendingCheck
-      for (let isPortionFull = true; isPortionFull; ) {
+      for (let isPortionFull = true; isPortionFull;) {
         isPortionFull = false
         const pendingTake = members.take((member, earlyWrite) => {
           if (earlyWrite === undefined) throwIfFailed()

@@ -26,8 +26,7 @@ export interface OldVersions {
 
 /** What becomes of an entry. */
 type EntryPlan =
-  | { readonly kind: 'kept' | 'deleted' }
-  | { readonly kind: 'migrated'; readonly value: unknown }
+  { readonly kind: 'kept' | 'deleted' } | { readonly kind: 'migrated'; readonly value: unknown }
 
 const CONCURRENT_ENTRIES = 64
 const METHOD = 'removeOldVersions'

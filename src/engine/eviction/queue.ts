@@ -84,7 +84,7 @@ export class Queue {
 
   /** Iterates over the entries in order. The caller may remove the current entry during the iteration. */
   *[Symbol.iterator](): Generator<EntryIndex> {
-    for (let e = this.first; e !== NIL; ) {
+    for (let e = this.first; e !== NIL;) {
       const next = this.#table.next(e)
       yield e
       e = next

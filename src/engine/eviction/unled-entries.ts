@@ -43,7 +43,7 @@ export function* evictUnled(
 ): Generator<void> {
   const ageOf = (e: EntryIndex): number =>
     engine.clock(engine.partition(e)).nowMs(nowMs) - engine.uses.lastMs(e)
-  for (let leftBytes = bytes; leftBytes > 0; ) {
+  for (let leftBytes = bytes; leftBytes > 0;) {
     const [region, next] = evictableRegions(catalog, partitions)
     if (region === undefined) break
     const leadBytes = region.bytes - (next?.isBudgeted === region.isBudgeted ? next.bytes : 0)
@@ -87,7 +87,7 @@ function* visit(
   visitor: (e: EntryIndex) => void,
 ): Generator<void> {
   for (const partition of partitions)
-    for (let hash = 0; hash < endHash && engine.hasPartition(partition); ) {
+    for (let hash = 0; hash < endHash && engine.hasPartition(partition);) {
       const entries: EntryIndex[] = []
       hash = engine.collectFrom(partition, hash, entries, endHash)
       for (const e of entries) if (engine.regionId(e) === regionId) visitor(e)

@@ -147,7 +147,7 @@ export class UseTimes {
    */
   *list(partition: number, afterMs = 0): Generator<Uses, undefined> {
     const p = this.#catalog.findPartition(partition)
-    for (let hash = 0; hash < HASH_END && p !== undefined && p.lastReadMs > afterMs; ) {
+    for (let hash = 0; hash < HASH_END && p !== undefined && p.lastReadMs > afterMs;) {
       if (this.#catalog.findPartition(partition) !== p) return
       const entries: EntryIndex[] = []
       hash = this.#index.collectSlice(p.directory, hash, LISTED_PER_STEP, entries).nextHash

@@ -76,7 +76,7 @@ export class BigKeys {
     const steps = walk(engine, result.keysByRegion)
     let workedMs = 0
     try {
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         await this.#work.turn('inspection')
         if (this.#isClosed) return
         const startMs = this.#clock.monotonicMs()
@@ -96,7 +96,7 @@ export class BigKeys {
 function* walk(engine: Engine, keysByRegion: Map<number, BigKey[]>): Generator<void> {
   const page: EntryIndex[] = []
   for (const partition of engine.partitions()) {
-    for (let hash = 0; hash < HASH_END && engine.hasPartition(partition) && engine.isPrimary(partition); ) {
+    for (let hash = 0; hash < HASH_END && engine.hasPartition(partition) && engine.isPrimary(partition);) {
       page.length = 0
       hash = engine.collectFrom(partition, hash, page)
       for (const entry of page) if (!engine.isCleared(entry)) addIfAmongBiggest(engine, entry, keysByRegion)

@@ -322,7 +322,7 @@ export class MessageHub {
 
 /** @throws CacheError VALUE_TOO_LARGE */
 function checkMessages(op: Operation, body: Uint8Array): void {
-  for (let start = op.valueStart; start < op.valueEnd; ) {
+  for (let start = op.valueStart; start < op.valueEnd;) {
     const end = endOfMessage(body, start)
     const bytes = end - start
     if (bytes > INLINE_VALUE_BYTES_MAX + HEADER_BYTES_MAX)

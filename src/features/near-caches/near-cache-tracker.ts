@@ -406,7 +406,7 @@ export class NearCacheTracker {
   }
 
   #freeLinks(table: RecordTable, record: number): void {
-    for (let link = table.firstLink[record] as number; link !== NONE; ) {
+    for (let link = table.firstLink[record] as number; link !== NONE;) {
       const next = table.linkNext[link] as number
       table.linkNext[link] = this.#freeLink
       this.#freeLink = link

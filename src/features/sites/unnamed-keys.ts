@@ -43,7 +43,7 @@ export function unnamedKeys(
   // A key may not be stored yet, because an earlier one of these changes creates it.
   for (const { kind, name } of changes) if (hasValue(kind)) recordIfWanted(name)
   const key = new ByteWriter(256)
-  for (let hash = 0; hasEntries && hash < HASH_END; ) {
+  for (let hash = 0; hasEntries && hash < HASH_END;) {
     const page: EntryIndex[] = []
     hash = engine.collectFrom(partition, hash, page)
     for (const entry of page) {

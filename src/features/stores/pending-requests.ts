@@ -117,7 +117,7 @@ export class PendingRequests {
       let candidates: EntryIndex[] = []
       let endHash = HASH_END
       if (limit === undefined && engine.regionEntries(partition, pendingRegionId) > RECORDS_PER_SCAN) {
-        for (endHash = fromHash ?? 0; endHash < HASH_END && candidates.length < RECORDS_PER_SCAN; )
+        for (endHash = fromHash ?? 0; endHash < HASH_END && candidates.length < RECORDS_PER_SCAN;)
           endHash = engine.collectFrom(partition, endHash, candidates)
         candidates = candidates.filter(isInState)
       } else

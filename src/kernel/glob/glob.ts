@@ -158,7 +158,7 @@ function readSet(
 /** Parses a pattern into the elements from which a `GlobAutomaton` is built. */
 export function elementsOf(pattern: Uint8Array, from: number, to: number): (Element | typeof ANY_TEXT)[] {
   const elements: (Element | typeof ANY_TEXT)[] = []
-  for (let p = from; p < to; ) {
+  for (let p = from; p < to;) {
     const byte = pattern[p] as number
     if (byte === STAR) {
       elements.push(ANY_TEXT)

@@ -6,12 +6,7 @@
 import { shortened } from './one-line.ts'
 
 export type PlainData =
-  | string
-  | number
-  | boolean
-  | null
-  | readonly PlainData[]
-  | { readonly [name: string]: PlainData }
+  string | number | boolean | null | readonly PlainData[] | { readonly [name: string]: PlainData }
 
 const DEPTH_MAX = 4
 const MEMBERS_MAX = 50

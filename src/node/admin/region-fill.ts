@@ -91,7 +91,7 @@ function commonHashTag({ engine, replicator }: DataPlane, regionId: number): str
   const average = engine.regionStats(regionId).entries / counts.length
   if (partition === undefined || (counts.length > 1 && most < CROWDED_RATIO * average)) return undefined
   const visited: EntryIndex[] = []
-  for (let hash = 0; hash < HASH_END && visited.length < SAMPLED_ENTRIES; )
+  for (let hash = 0; hash < HASH_END && visited.length < SAMPLED_ENTRIES;)
     hash = engine.collectFrom(partition, hash, visited)
   const sample = visited.filter((entry) => engine.regionId(entry) === regionId)
   const keysByTag = new Map<string, number>()

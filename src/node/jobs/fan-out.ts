@@ -92,7 +92,7 @@ async function callUntilDone<Request, State>(
   request: Request,
 ): Promise<State> {
   let state: State | undefined
-  for (let tries = 0; ; ) {
+  for (let tries = 0; ;) {
     check()
     try {
       const callOptions = { timeoutMs: CALL_TIMEOUT_MS, signal }

@@ -167,7 +167,7 @@ class Loader {
     let abandonedCount = 0
     for (const { id } of candidates) {
       // The loads that were under way may have filled the room again.
-      for (let evicted = -1; memory.busyBytes >= bytesMax && evicted < this.evicted; ) {
+      for (let evicted = -1; memory.busyBytes >= bytesMax && evicted < this.evicted;) {
         evicted = this.evicted
         await this.evictToWatermark()
       }

@@ -34,14 +34,7 @@ import { Session, type SessionPorts } from './session.ts'
 import type { SharedTurn } from './shared-turn.ts'
 
 export type DropReason =
-  | 'protocol'
-  | 'password'
-  | 'output'
-  | 'memory'
-  | 'cluster'
-  | 'messages'
-  | 'connections'
-  | 'stop'
+  'protocol' | 'password' | 'output' | 'memory' | 'cluster' | 'messages' | 'connections' | 'stop'
 
 export interface ConnectionPorts
   extends Pick<SessionPorts, 'id' | 'startedMs' | 'clock' | 'accounts' | 'metrics' | 'missed' | 'warn'> {

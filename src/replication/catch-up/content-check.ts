@@ -116,7 +116,7 @@ export class ContentCheck {
       entries,
       checksum: `${nextHash} ${entries} ${sum}`,
     })
-    for (let hash = fromHash; hash < HASH_SPACE_SIZE; ) {
+    for (let hash = fromHash; hash < HASH_SPACE_SIZE;) {
       const page: EntryIndex[] = []
       hash = engine.collectFrom(partition, hash, page)
       for (const e of page.sort((a, b) => engine.hash(a) - engine.hash(b))) {

@@ -338,7 +338,7 @@ export class SyncTarget {
     for (let bucket = 0; bucket < 64; bucket++) {
       if ((((bucket < 32 ? low : high) >>> (bucket & 31)) & 1) === 0) continue
       const end = (bucket + 1) * 2 ** 26
-      for (let hash = bucket * 2 ** 26; hash < end && entriesLeft > 0; ) {
+      for (let hash = bucket * 2 ** 26; hash < end && entriesLeft > 0;) {
         page.length = 0
         hash = engine.collectFrom(syncName.partition, hash, page)
         page.sort((a, b) => engine.hash(a) - engine.hash(b))
@@ -396,7 +396,7 @@ export class SyncTarget {
   #entriesIn(partition: number, fromHash: number, toHash: number): EntryIndex[] {
     const { engine } = this.#parts
     const entries: EntryIndex[] = []
-    for (let hash = fromHash; hash <= toHash && hash < HASH_END; )
+    for (let hash = fromHash; hash <= toHash && hash < HASH_END;)
       hash = engine.collectFrom(partition, hash, entries)
     return entries.filter((entry) => engine.hash(entry) >>> 0 <= toHash)
   }

@@ -47,7 +47,7 @@ export function level(
   const all = loads.map((_, i) => i)
   const stuckOver = new Set<number>()
   const stuckUnder = new Set<number>()
-  for (let moved = 0; moved < movesMax; ) {
+  for (let moved = 0; moved < movesMax;) {
     const over = maxBy(all, (i) => (isOver(i) && !stuckOver.has(i) ? relative(i) : undefined))
     if (over !== undefined) {
       // A key is preferably moved to a member that is below its fair share, and otherwise to any member below its upper

@@ -68,7 +68,7 @@ describe('a node whose peers send hostile frames', () => {
     const client = new RequestMaker(random, { keys: 30, partitions: 6, regions: 1 })
     const reader = clientOf(node)
     const { stackTraceLimit } = Error
-    for (let sent = 0; sent < FRAMES; ) {
+    for (let sent = 0; sent < FRAMES;) {
       // Turn stack traces off. Each bad frame creates an error, and capturing their stacks would dominate the run time.
       Error.stackTraceLimit = 0
       for (let i = 0; i < 2500; i++, sent++) {

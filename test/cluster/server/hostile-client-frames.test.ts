@@ -77,7 +77,7 @@ describe('a node that is sent hostile frames', () => {
     const hostile = cores.flatMap((core) => [openAndGreet(core), openAndGreet(core)])
 
     const { stackTraceLimit } = Error
-    for (let sent = 0; sent < FRAMES; ) {
+    for (let sent = 0; sent < FRAMES;) {
       // Turn stack traces off. Each bad frame creates an error, and capturing their stacks would dominate the run time.
       Error.stackTraceLimit = 0
       for (let i = 0; i < BATCH; i++) {

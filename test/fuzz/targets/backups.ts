@@ -28,7 +28,7 @@ function joined(objects: readonly Uint8Array[]): Uint8Array {
 
 function splitObjects(input: Uint8Array): Uint8Array[] {
   const objects: Uint8Array[] = []
-  for (let at = 0; objects.length < NAMES.length; ) {
+  for (let at = 0; objects.length < NAMES.length;) {
     const bytes =
       input.length >= at + 4 ? new DataView(input.buffer, input.byteOffset + at).getUint32(0, true) : 0
     objects.push(input.slice(at + 4, at + 4 + bytes))

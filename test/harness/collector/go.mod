@@ -1,6 +1,6 @@
 module collector
 
-go 1.26
+go 1.27
 
 require (
 	go.opentelemetry.io/collector/confmap v1.71.0

@@ -127,7 +127,7 @@ describe.runIf(platform() === 'linux')('a node that is flooded from one address'
 function answeredScans({ payloads }: RawHttp2): number {
   const bytes = Buffer.concat(payloads)
   let count = 0
-  for (let start = 5; start < bytes.length; ) {
+  for (let start = 5; start < bytes.length;) {
     const end = start + bytes.readUInt32BE(start - 4)
     if (end > bytes.length) break
     const body = openFrame(bytes, start, end)

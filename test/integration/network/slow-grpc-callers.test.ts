@@ -59,7 +59,7 @@ beforeAll(async () => {
   await using cache = await connect({ ...PATIENT, nodes: [ADDRESS], compression: false })
   await cache.region('kept').mset(VALUES)
   const filler = randomBytes(16_000)
-  for (let at = 0; (await cache.stats()).evictions === 0; )
+  for (let at = 0; (await cache.stats()).evictions === 0;)
     await cache.mset(Array.from({ length: 200 }, () => [`filler:${at++}`, filler] as const))
   good = new Stub(ADDRESS)
 })

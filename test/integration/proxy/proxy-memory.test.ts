@@ -48,7 +48,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
       await stall(50, command('SUBSCRIBE', 'c'))
       await expect.poll(() => redis.send('PUBLISH', 'c', '')).toBe(':50')
       const lines = Array<string>(200).fill(`PUBLISH c ${'m'.repeat(40)}`)
-      for (let isFull = false; !isFull; ) isFull = (await redis.all(...lines)).at(-1) !== ':50'
+      for (let isFull = false; !isFull;) isFull = (await redis.all(...lines)).at(-1) !== ':50'
     },
   ],
   [
@@ -58,7 +58,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
       await stall(1, command('SUBSCRIBE', 'c'))
       await expect.poll(() => redis.send('PUBLISH', 'c', '')).toBe(':1')
       const message = noise(60_000)
-      for (let isFull = false; !isFull; ) isFull = (await redis.send('PUBLISH', 'c', message)) !== ':1'
+      for (let isFull = false; !isFull;) isFull = (await redis.send('PUBLISH', 'c', message)) !== ':1'
     },
   ],
   [

@@ -24,7 +24,7 @@ async function warmHotKeys(cache: Cache, value: unknown = 1): Promise<void> {
 }
 
 async function scan(cache: Cache, count: number, value: unknown = 1): Promise<void> {
-  for (const end = scanned + count; scanned < end; )
+  for (const end = scanned + count; scanned < end;)
     await cluster.run(Promise.all(Array.from({ length: 20 }, () => cache.set(`scan-${scanned++}`, value))))
 }
 

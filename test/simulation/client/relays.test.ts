@@ -47,7 +47,7 @@ async function start(options: TestClusterOptions = {}, client: ConnectOptions = 
     },
     /** Increments all keys ten times a second. No call may fail, or count twice. */
     async count(ms: number) {
-      for (const endMs = cluster.time.monotonicMs() + ms; cluster.time.monotonicMs() < endMs; ) {
+      for (const endMs = cluster.time.monotonicMs() + ms; cluster.time.monotonicMs() < endMs;) {
         const counts = await cluster.run(Promise.all(KEYS.map((key) => cache.increment(`n:${key}`))))
         expect(new Set(counts)).toEqual(new Set([++rounds]))
         await cluster.time.advance(100)

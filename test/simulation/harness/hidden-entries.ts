@@ -14,7 +14,7 @@ export function hiddenIn(engine: Engine, partition: number): string {
   if (invalidations === undefined) return ''
   const w = new ByteWriter(256)
   const entries: EntryIndex[] = []
-  for (let hash = invalidations.pending.length > 0 ? 0 : HASHES; hash < HASHES; )
+  for (let hash = invalidations.pending.length > 0 ? 0 : HASHES; hash < HASHES;)
     hash = engine.collectFrom(partition, hash, entries)
   const hidden = entries.flatMap((e) => {
     const endMs = engine.tags.invalidatedEndMs(partition, e)

@@ -157,7 +157,7 @@ function largeValues({ engine, replicator }: FullDataPlane): string[] {
 
 function entriesOf(engine: Engine, partition: number): EntryIndex[] {
   const entries: EntryIndex[] = []
-  for (let hash = 0; hash < HASH_END; ) hash = engine.collectFrom(partition, hash, entries)
+  for (let hash = 0; hash < HASH_END;) hash = engine.collectFrom(partition, hash, entries)
   return entries
 }
 

@@ -190,7 +190,7 @@ class StopRun {
     this.#isWriting = true
     const writers = sites.map(({ ledger }) => this.#write(ledger))
     const stops: Promise<void>[] = []
-    for (const left = [...cluster.nodes]; left.length > 0; ) {
+    for (const left = [...cluster.nodes]; left.length > 0;) {
       for (const node of left.splice(this.#between(0, left.length - 1), 1)) {
         this.#mark(`STOP ${node.nodeId}`)
         const stop = cluster.stopNode(node).then((error) => {

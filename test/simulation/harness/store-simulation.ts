@@ -164,7 +164,7 @@ class StoreRun {
     })
     faults.start()
     faults.superviseNodes()
-    for (const untilMs = cluster.time.monotonicMs() + ms; cluster.time.monotonicMs() < untilMs; ) {
+    for (const untilMs = cluster.time.monotonicMs() + ms; cluster.time.monotonicMs() < untilMs;) {
       await cluster.time.advance(this.#between(100, 900))
       this.#strike()
     }

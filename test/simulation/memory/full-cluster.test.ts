@@ -45,7 +45,7 @@ async function start(options: TestClusterOptions): Promise<void> {
 }
 
 async function write(count: number, prefix = 'page'): Promise<void> {
-  for (const end = written + count; written < end; )
+  for (const end = written + count; written < end;)
     await cluster.run(
       Promise.all(Array.from({ length: 10 }, () => cache.set(`${prefix}-${written++}`, PAGE))),
     )

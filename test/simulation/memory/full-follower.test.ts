@@ -64,7 +64,7 @@ async function exhaust(cluster: TestCluster, write: (i: number) => Promise<unkno
     await cluster.time.advance(100)
   }
   const entries: number[] = []
-  for (let hash = 0; hash < 2 ** 32; ) hash = engine.collectFrom(0, hash, entries)
+  for (let hash = 0; hash < 2 ** 32;) hash = engine.collectFrom(0, hash, entries)
   return [
     Math.max(...entries.map((e) => engine.versionSequence(e))),
     replicator.replica(0)?.lastSequence ?? 0,

@@ -35,7 +35,7 @@ describe('a Redis hash', () => {
     await cluster.run(cache.set('large', read[0]))
     for (const [type, key] of Object.entries({ hash: '$h', string: '$large' })) {
       const found: unknown[] = []
-      for (let cursor = ''; cursor !== '0'; ) {
+      for (let cursor = ''; cursor !== '0';) {
         const [page] = await ask(`SCAN ${cursor || 0} TYPE ${type}`)
         cursor = String(page?.[1]).slice(1)
         found.push(...(page?.[2]?.slice(1) ?? []))

@@ -76,7 +76,7 @@ describe.each(['crashes', 'hangs'])('while a node %s', (fault) => {
             'EXEC',
           )
           expect(pair.at(-1)).toEqual(['*', expect.stringMatching(/^\$/), pair.at(-1)?.[1]])
-          for (let result: Answer | undefined = '*-1'; result === '*-1'; ) {
+          for (let result: Answer | undefined = '*-1'; result === '*-1';) {
             const [, value] = await redis.all(`WATCH w${n}`, `GET w${n}`)
             const next = value === 'nil' ? 1 : Number(value?.slice(1)) + 1
             result = (await redis.all('MULTI', 'INCR commits', `SET w${n} ${next}`, 'EXEC')).at(-1)

@@ -132,7 +132,7 @@ describe('a node that restarts', () => {
     cluster.killNode(last)
     for (let i = 0; i < 100; i++) await cluster.run(cache.set(`key-${i}`, 'new'))
     cluster.startNode(last)
-    for (const reading = cluster.time.monotonicMs(); cluster.time.monotonicMs() - reading < 5000; ) {
+    for (const reading = cluster.time.monotonicMs(); cluster.time.monotonicMs() - reading < 5000;) {
       for (let i = 0; i < 100; i += 9) {
         expect(await cluster.run(cache.get(`key-${i}`))).toBe('new')
         expect(await cluster.run(cache.get(`key-${i}`, { read: 'replica' }))).toBe('new')

@@ -72,7 +72,7 @@ export class LogBroker {
   async #read(host: SimulatedHost, { site, signal, receive }: BusContext, peer: string): Promise<void> {
     const world = this.#world
     const log = this.#logOf(peer)
-    for (let next = log.committed.get(site) ?? 0; ; ) {
+    for (let next = log.committed.get(site) ?? 0; ;) {
       await sleep(host, world.between(10, 90), signal)
       if (this.#network.isCut(`${peer}-log`, host.name)) continue
       if (this.isMoody && next > log.first && world.chance(0.02)) {

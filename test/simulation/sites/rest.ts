@@ -64,7 +64,7 @@ export class FinalChecks {
       return undefined
     }
     // Require two clean checks in a row, because a conflict may still be on its way from a node to the synchronizer.
-    for (let calm = 0; calm < 2; ) {
+    for (let calm = 0; calm < 2;) {
       await this.#sleep(250)
       const found = (await Promise.all(this.#members.map(problem))).find((one) => one !== undefined)
       calm = found === undefined ? calm + 1 : 0

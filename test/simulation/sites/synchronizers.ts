@@ -230,7 +230,7 @@ function textOf(message: Uint8Array): string {
   if (parts > 1) return `part ${part + 1} of ${parts}`
   const at = ({ epoch, sequence }: Position): string => `${epoch}.${sequence}`
   let text = ''
-  for (const r = new ByteReader(bytes); r.remaining > 0; ) {
+  for (const r = new ByteReader(bytes); r.remaining > 0;) {
     const { stream, from, to, changes } = SECTION.read(r)
     const listed = changes.map(({ kind, name, position, seen }) => {
       const cursors = seen.map((cursor) => `${cursor.site}@${at(cursor)}`)

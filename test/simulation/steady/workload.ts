@@ -14,16 +14,7 @@ export type NearCacheMode = 'invalidate' | 'update' | 'hot'
  * `load`. A `request` is a call that touches no entry, and gets the same bound as `key`.
  */
 export type BoundCategory =
-  | 'key'
-  | 'request'
-  | 'read'
-  | 'load'
-  | 'session'
-  | 'tags'
-  | 'search'
-  | 'sweep'
-  | 'flush'
-  | 'proxy'
+  'key' | 'request' | 'read' | 'load' | 'session' | 'tags' | 'search' | 'sweep' | 'flush' | 'proxy'
 
 /**
  * The effect of a call on entries. `store` sends a value, `change` modifies an entry without sending a value, and

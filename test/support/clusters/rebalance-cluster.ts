@@ -62,7 +62,7 @@ export class RebalanceCluster {
    */
   run(forMs?: number): number {
     const startMs = this.nowMs
-    for (let quiet = 0; forMs === undefined ? quiet < 30 : this.nowMs < startMs + forMs; ) {
+    for (let quiet = 0; forMs === undefined ? quiet < 30 : this.nowMs < startMs + forMs;) {
       const before = this.topology.epoch
       this.step()
       quiet = this.topology.epoch === before ? quiet + 1 : 0

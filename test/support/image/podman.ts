@@ -19,8 +19,8 @@ import { basename, join } from 'node:path'
 import { Recorded, THIS_BUILD } from '../../harness/processes.ts'
 
 const DEBIAN = join(THIS_BUILD, '.ringcache/services/bookworm.tar')
-const NODE_RELEASE = '24.24.0'
-const BASE_IMAGE = 'node:24-bookworm-slim'
+const NODE_RELEASE = '26.15.1'
+const BASE_IMAGE = 'node:26-bookworm-slim'
 /** The path at which the user's npm settings are mounted during the image build. */
 const NPM_SETTINGS = '/etc/npmrc'
 /**

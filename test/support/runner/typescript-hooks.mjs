@@ -18,19 +18,19 @@ const OPTIONS = {
   sourcesContent: false,
   tsconfigRaw: { compilerOptions: { verbatimModuleSyntax: true } },
 }
-const COMPILER = JSON.stringify([createRequire(import.meta.url)('esbuild/package.json').version, OPTIONS])
+const require = createRequire(import.meta.url)
+const COMPILER = JSON.stringify([require('esbuild/package.json').version, OPTIONS])
 
-export async function load(url, context, nextLoad) {
+export function load(url, context, nextLoad) {
   if (!url.startsWith('file:') || !new URL(url).pathname.endsWith('.ts')) return nextLoad(url, context)
-  return { format: 'module', source: await compiled(fileURLToPath(url)), shortCircuit: true }
+  return { format: 'module', source: compiled(fileURLToPath(url)), shortCircuit: true }
 }
 
-async function compiled(file) {
+function compiled(file) {
   const source = readFileSync(file, 'utf8')
   const kept = join(CACHE, createHash('sha256').update(`${COMPILER}\0${file}\0${source}`).digest('hex'))
   if (existsSync(kept)) return readFileSync(kept, 'utf8')
-  const { transform } = await import('esbuild')
-  const { code } = await transform(source, { ...OPTIONS, sourcefile: file })
+  const { code } = require('esbuild').transformSync(source, { ...OPTIONS, sourcefile: file })
   // Writes to a temporary file and renames it, so that another process never reads a partial file.
   mkdirSync(CACHE, { recursive: true })
   writeFileSync(`${kept}.${process.pid}`, code)
@@ -48,15 +48,22 @@ const clientExports =
   clientPackage && JSON.parse(readFileSync(join(clientPackage, 'package.json'), 'utf8')).exports
 const SOURCE = new URL('../../../src/', import.meta.url).href
 
-export async function resolve(specifier, context, nextResolve) {
-  if (!clientExports) return nextResolve(specifier, context)
+export function resolve(specifier, context, nextResolve) {
+  if (!clientExports || context.conditions.includes('require')) return nextResolve(specifier, context)
   const file = clientExports[specifier.replace(/^ringcache(?=\/|$)/, '.')]?.default
   if (file !== undefined && specifier.startsWith('ringcache'))
     return { url: pathToFileURL(join(clientPackage, file)).href, shortCircuit: true }
   // The package takes the libraries of its integrations from this checkout.
   if (!specifier.startsWith('.') && context.parentURL?.startsWith(pathToFileURL(clientPackage).href))
     return nextResolve(specifier, { ...context, parentURL: import.meta.url })
-  const resolved = await nextResolve(specifier, context)
+  const resolved = nextResolve(specifier, context)
+  // The result is a promise if the hooks were installed with `register`.
+  return resolved instanceof Promise
+    ? resolved.then((one) => withCopy(one, context))
+    : withCopy(resolved, context)
+}
+
+function withCopy(resolved, context) {
   const inSource = resolved.url.startsWith(SOURCE) && resolved.url.slice(SOURCE.length)
   const isCopy =
     inSource && (/^(integrations|sites|warming)\//.test(inSource) || context.parentURL?.endsWith('?copy'))

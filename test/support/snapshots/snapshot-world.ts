@@ -254,7 +254,7 @@ export class SnapshotWorld {
 export function contentOf(engine: Engine, partition: number): Content {
   const content: Content = new Map()
   const entries: EntryIndex[] = []
-  for (let hash = 0; hash < 2 ** 32; ) hash = engine.collectFrom(partition, hash, entries)
+  for (let hash = 0; hash < 2 ** 32;) hash = engine.collectFrom(partition, hash, entries)
   const w = new ByteWriter()
   const copy = (write: (w: ByteWriter) => void): Uint8Array => {
     w.length = 0

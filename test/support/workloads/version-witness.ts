@@ -53,7 +53,7 @@ export function contentOf(engine: Engine, partition: number): Map<string, string
 
 function entriesOf(engine: Engine, partition: number): EntryIndex[] {
   const entries: EntryIndex[] = []
-  for (let hash = 0; hash < HASHES; ) hash = engine.collectFrom(partition, hash, entries)
+  for (let hash = 0; hash < HASHES;) hash = engine.collectFrom(partition, hash, entries)
   return entries
 }
 

@@ -88,7 +88,7 @@ class Run {
   batchEnds(partition: number): number[] {
     const ends: number[] = []
     for (let hash = 0; hash < HASH_END; ends.push(hash)) {
-      for (let work = 0; hash < HASH_END && work < LINKED_PER_SLICE; ) {
+      for (let work = 0; hash < HASH_END && work < LINKED_PER_SLICE;) {
         const page: number[] = []
         hash = this.engine.collectFrom(partition, hash, page)
         work += Math.max(1, page.length)
@@ -247,7 +247,7 @@ class Run {
 
   upload(bytes: Buffer): LargeValue {
     const value = this.engine.newLargeValue(bytes.length)
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const count = Math.min(bytes.length - at, integerBetween(this.random, 1, 60 * 1024))
       value.append(bytes, at, at + count)
       at += count

@@ -225,7 +225,7 @@ describe('large values', () => {
     if (pinned === undefined) throw new Error('not large')
     put(engine, 'big', 'small now')
     expect(engine.stats.largeBytes).toBe(pinned.heldBytes)
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const count = Math.min(61_440, pinned.contiguousBytes(at))
       expect(bytes.compare(pinned.view(at, count), 0, count, at, at + count)).toBe(0)
       at += count

@@ -28,7 +28,7 @@ describe('the tag index', () => {
     }
     for (const tag of new Set([...held.values(), 5 * HASH_STEP])) {
       const found: number[] = []
-      for (let from = 0; from < TAGGED_END; ) {
+      for (let from = 0; from < TAGGED_END;) {
         const before = found.length
         from = index.some(tag, from, 100, (e) => found.push(e) < 0)
         expect(found.length - before).toBeLessThan(400)

@@ -27,7 +27,7 @@ export async function* download(
 ): AsyncIterable<Uint8Array> {
   const last = to === Number.POSITIVE_INFINITY ? '' : to - 1
   let IfMatch: string | undefined
-  for (let at = from, failures = 0; at < to; ) {
+  for (let at = from, failures = 0; at < to;) {
     const start = at
     const Range = at === 0 && last === '' ? undefined : `bytes=${at}-${last}`
     const response = await client.getObject({ ...object, Range, IfMatch }, { abortSignal }).catch((error) => {

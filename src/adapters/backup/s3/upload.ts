@@ -41,7 +41,7 @@ export async function upload(
   let UploadId: string | undefined
   let bytes = 0
   try {
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       const { done, value: Body } = await orAborted(parts.next().catch(unreadable), abortSignal)
       isLast = done === true
       bytes += Body.length

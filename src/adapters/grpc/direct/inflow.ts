@@ -118,7 +118,7 @@ export class Inflow {
   }
 
   #hold(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       let block = this.#waiting.at(-1)
       if (block === undefined || block.end === block.bytes.length) {
         block = { bytes: spareBlocks.pop() ?? new Uint8Array(BLOCK_BYTES), start: 0, end: 0 }

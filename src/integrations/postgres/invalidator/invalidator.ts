@@ -287,7 +287,7 @@ class Invalidator implements PostgresInvalidator {
    */
   async #drainOutbox(): Promise<void> {
     let lastId: bigint | undefined
-    for (let afterId = 0n; lastId === undefined || afterId < lastId; ) {
+    for (let afterId = 0n; lastId === undefined || afterId < lastId;) {
       const batch = await this.#parts.outbox.waiting(String(afterId))
       if (batch === undefined) return
       lastId ??= BigInt(batch.lastId)

@@ -287,7 +287,7 @@ export class Backlog {
     source: Column,
     target: Column,
   ): Column {
-    for (let record = this.first; record < this.end; ) {
+    for (let record = this.first; record < this.end;) {
       const [from, to] = [record % source.length, record % target.length]
       const count = Math.min(this.end - record, source.length - from, target.length - to)
       target.set(source.subarray(from, from + count), to)

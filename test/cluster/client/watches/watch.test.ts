@@ -164,7 +164,7 @@ it.each<[string, () => Promise<unknown>]>([
   }
   await cluster.run(cache.set('a', 'end'))
   let expiries = 0
-  for (let last: Change | undefined; last?.type !== 'set' || last.value !== 'end'; ) {
+  for (let last: Change | undefined; last?.type !== 'set' || last.value !== 'end';) {
     last = (await read(watch, 1))[0]
     if (last?.type === 'expire') expiries++
   }
