@@ -1,6 +1,7 @@
 /** Starts a proxy that uses the real clock and network. */
 
 import { HttpPort } from '../adapters/http/http-port.ts'
+import { freeAbandonedMemories } from '../adapters/process/v8-tuning.ts'
 import { prometheusText } from '../adapters/prometheus/exposition.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { systemRandom } from '../adapters/system/random.ts'
@@ -55,7 +56,11 @@ export async function startCheckedProxy(
     scheduler: systemScheduler,
     random: systemRandom,
     regions,
-    loadLua: Interpreter.load,
+    loadLua: () => {
+      // A new interpreter usually replaces one that a script has filled.
+      freeAbandonedMemories()
+      return Interpreter.load()
+    },
     warn:
       options.onWarning ??
       ((message) => process.stderr.write(`ringcache proxy: WARNING: ${escapeControlCharacters(message)}\n`)),

@@ -44,6 +44,7 @@ const PAUSE_MS = 750
 const COMPILER_BYTES_MAX = 8 * 1024 * 1024
 const CATCH_UP_MS = 100
 
+let isHeapLimited = false
 /**
  * The thresholds for this Node.js version, or undefined until `optimizeSooner` is called. Until then,
  * `delayOptimization` and `pauseOptimization` do nothing, so an embedded node can safely call them.
@@ -112,7 +113,16 @@ function pauseFor(ms: number): void {
  * would exceed its documented memory requirement.
  */
 export function limitHeapGrowth(): void {
+  isHeapLimited = IS_NODE
   if (IS_NODE) setFlagsFromString('--heap-growing-percent=100')
+}
+
+/**
+ * Frees the WebAssembly memories that nothing uses, of which Node.js 26 would keep hundreds of megabytes. It does
+ * nothing unless `limitHeapGrowth` was called, so that it never pauses an application.
+ */
+export function freeAbandonedMemories(): void {
+  if (isHeapLimited) collect('full')
 }
 
 /**

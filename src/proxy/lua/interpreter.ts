@@ -26,9 +26,8 @@ type CName =
   | `_lua_push${'nil' | 'boolean' | 'number' | 'lstring' | 'lightuserdata' | 'cclosure' | 'value'}`
   | `_lua_to${'boolean' | 'number' | 'lstring'}`
 
-/** The Emscripten module. Its `HEAP*` views are replaced whenever the WebAssembly memory grows. */
+/** The Emscripten module. Its view `HEAPU32` is replaced whenever the WebAssembly memory grows. */
 interface LuaModule extends Record<CName, CFunction> {
-  readonly HEAPU8: Uint8Array
   readonly HEAPU32: Uint32Array
   addFunction(run: CFunction, signature: string): number
   stringToNewUTF8(text: string): number
@@ -205,7 +204,7 @@ export class Interpreter {
   }
 
   #memory(): Buffer {
-    if (this.#heap.length !== this.#c.HEAPU8.length) this.#heap = Buffer.from(this.#c.HEAPU8.buffer)
+    if (this.#heap.length !== this.#c.HEAPU32.byteLength) this.#heap = Buffer.from(this.#c.HEAPU32.buffer)
     return this.#heap
   }
 }

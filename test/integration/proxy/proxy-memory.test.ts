@@ -236,3 +236,22 @@ it.runIf(process.platform === 'linux').each(LOADS)(
     expect(answer).not.toBe('closed')
   },
 )
+
+it.runIf(process.platform === 'linux')(
+  'a proxy gives back the memory of scripts that it has stopped',
+  async () => {
+    const proxy = launchScript([MAIN, 'proxy', '--embedded', '--listen', '127.0.0.1:0'])
+    onTestFinished(async () => void (await proxy.end('SIGKILL')))
+    const [, port] = await proxy.printed(/ready: .*:(\d+)\n/)
+    const socket = connect(Number(port), '127.0.0.1').on('error', () => {})
+    onTestFinished(() => void socket.destroy())
+    const redis = new RespClient(socket)
+    const peakMib = () =>
+      Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${proxy.child.pid}/status`, 'utf8'))?.[1]) / 1024
+    const beforeMib = peakMib()
+    for (let i = 0; i < 40; i++)
+      expect(await redis.send('EVAL', "local s = 'x' while true do s = s .. s end", 0)).toMatch(/was stopped/)
+    // Each stopped script leaves an interpreter of about 64 MiB behind.
+    expect(peakMib() - beforeMib).toBeLessThan(4 * 64)
+  },
+)
