@@ -1,7 +1,7 @@
 /** Loads a build of ringcache, and counts the calls of its functions with V8's precise coverage. */
 
 import { Session } from 'node:inspector/promises'
-import { register } from 'node:module'
+import module from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 
@@ -25,7 +25,10 @@ export async function loadCounted(build: string): Promise<CountedBuild> {
   await session.post('Profiler.enable')
   // Without `detailed`, V8 switches its optimizer off. Optimized code would leave some calls out.
   await session.post('Profiler.startPreciseCoverage', { callCount: true })
-  register('./module-copies.mjs', import.meta.url)
+  const hooks = new URL('module-copies.mjs', import.meta.url)
+  // Node.js 26 deprecates `register`, and Node.js 20 and its types lack `registerHooks`.
+  if (Number.parseInt(process.versions.node, 10) < 26) module.register(hooks)
+  else Reflect.get(module, 'registerHooks')(await import(hooks.href))
   const testing = await import(`${pathToFileURL(join(build, 'dist/testing/index.js')).href}?copy=simulator`)
   return {
     testing,

@@ -64,8 +64,8 @@ export class Interpreter {
 
   /** Loads the Lua package and creates an interpreter. Rejects if the package is missing. */
   static async load(): Promise<Interpreter> {
-    const { LuaApi } = await import('wasmoon-lua5.1')
-    const { module } = await LuaApi.initialize()
+    const imported = await import('wasmoon-lua5.1')
+    const { module } = await (imported.LuaApi ?? imported.default.LuaApi).initialize()
     // The package's types leave out the C functions that its module exports.
     return new Interpreter(module as unknown as LuaModule)
   }

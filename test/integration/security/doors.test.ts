@@ -146,7 +146,9 @@ describe('authentication at the entry points of a node', () => {
     let at: Reply = loadPackageDefinition(proto)
     for (const name of path.length === 1 ? ['ringcache', 'v1', ...path] : path) at = at[name]
     const ssl = grpcCredentials.createSsl(Buffer.from(authority.ca))
-    return new (at as ServiceClientConstructor)(address, ssl) as unknown as Stub
+    // grpc-js would send the IP address as the server's name, which Node.js 26 refuses.
+    const options = { 'grpc.ssl_target_name_override': 'localhost' }
+    return new (at as ServiceClientConstructor)(address, ssl, options) as unknown as Stub
   }
 
   // These tests run concurrently to save time, because a node delays its refusals.
