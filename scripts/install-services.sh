@@ -83,13 +83,13 @@ install_python() {
 }
 
 # Fetches the files of a minimal Debian. The image test builds its base image from these files, and so needs no image
-# registry.
+# registry. Node.js 26 needs libatomic.
 install_debian() {
   local archive=$services/bookworm.tar sources=/etc/apt/sources.list.d/debian.sources
   [ ! -f "$archive" ] || return 0
   [ -f "$sources" ] || sources=/etc/apt/sources.list
   mkdir -p "$services"
-  timeout 900 unshare --mount mmdebstrap --variant=minbase --mode=root --dpkgopt='path-exclude=/usr/share/'{man,doc,locale}'/*' \
+  timeout 900 unshare --mount mmdebstrap --variant=minbase --include=libatomic1 --mode=root --dpkgopt='path-exclude=/usr/share/'{man,doc,locale}'/*' \
     --chrooted-customize-hook='useradd --create-home --uid 1000 --user-group node' bookworm - "$sources" \
     >"$archive.partial" 2>"$archive.log" || fail "mmdebstrap, which needs root, could not fetch Debian 12; see $archive.log"
   mv "$archive.partial" "$archive"
