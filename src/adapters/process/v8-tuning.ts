@@ -44,6 +44,7 @@ const PAUSE_MS = 750
 const COMPILER_BYTES_MAX = 8 * 1024 * 1024
 const CATCH_UP_MS = 100
 
+/** Whether `limitHeapGrowth` was called, which means that the process runs nothing but a proxy. */
 let isHeapLimited = false
 /**
  * The thresholds for this Node.js version, or undefined until `optimizeSooner` is called. Until then,
