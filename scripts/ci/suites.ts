@@ -55,6 +55,14 @@ export const CORE: Suite = {
   packages: words('application:tarball import require types size'),
 }
 
+const memorySuite = (name: string, part: number, ...otherFiles: string[]): Suite => ({
+  name,
+  minutes: 8,
+  files: [`test/services/full-nodes-${part}.test.ts`, ...otherFiles],
+  servers: ['s3'],
+  covers: ['test/memory/', ...below('src', 'adapters/process/ engine/ kernel/memory/ replication/memory/')],
+})
+
 export const SUITES: readonly Suite[] = [
   {
     name: 'faults',
@@ -75,13 +83,10 @@ export const SUITES: readonly Suite[] = [
       'adapters/backup/ adapters/files/ adapters/keys/ adapters/level/ adapters/lz4/ backup/ node/backup/ node/snapshots/ snapshot/',
     ),
   },
-  {
-    name: 'memory',
-    minutes: 8,
-    files: below('test/integration', 'containers/memory-cgroups.test.ts'),
-    servers: ['s3'],
-    covers: ['test/memory/', ...below('src', 'adapters/process/ engine/ kernel/memory/ replication/memory/')],
-  },
+  memorySuite('memory', 1, 'test/integration/containers/memory-cgroups.test.ts'),
+  memorySuite('memory-2', 2),
+  memorySuite('memory-3', 3),
+  memorySuite('memory-4', 4),
   {
     name: 'commands',
     minutes: 5,

@@ -1,6 +1,5 @@
 import { execFileSync } from 'node:child_process'
 import { expect, it } from 'vitest'
-import { launchScript } from '../../harness/processes.ts'
 import { MemoryGroup } from '../../memory/memory-group.ts'
 import { MB } from '../../memory/values.ts'
 
@@ -16,14 +15,3 @@ it.for([
   const { command, args } = group.enclose(process.execPath, ['--import', 'tsx', '-e', program])
   expect(Number(execFileSync(command, args, { encoding: 'utf8' }))).toBe(768 * MB)
 })
-
-// The seed selects which operation test/memory runs. Eight consecutive seeds cover each operation once.
-it.each([1, 2, 3, 4, 5, 6, 7, 8])(
-  'nodes that are full of data survive when a cgroup enforces their memory limit (seed %i)',
-  { timeout: 900_000 },
-  async (seed) => {
-    const args = ['--import', 'tsx', 'test/memory/main.ts', '--from', String(seed)]
-    const { code, output } = await launchScript(args, { killSignal: 'SIGTERM' }).finished
-    expect(code, output).toBe(0)
-  },
-)

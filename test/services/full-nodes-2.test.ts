@@ -1,0 +1,3 @@
+import { testSeeds } from '../memory/seed-tests.ts'
+
+testSeeds(3, 4)
