@@ -92,6 +92,27 @@ describe('behind a load balancer', () => {
     expect(errors).toEqual([])
   })
 
+  // A client whose relay stops has to connect again and open new tunnels, all within the timeout of its calls.
+  it('that passes refused connections on, a rolling restart fails no call at a round trip of 100 ms', async () => {
+    const { cluster, nodes, errors, connect, work } = await start({
+      chooses: 'in turn',
+      noticeMs: 1000,
+      redispatches: true,
+    })
+    for (let i = 0; i < 9; i++) {
+      cluster.network.setRoundTrip(`app-${i}`, 100)
+      await connect()
+    }
+    await work(2000)
+    for (const node of [...nodes, ...nodes]) {
+      void cluster.stopNode(node)
+      await work(2000)
+      cluster.startNode(node)
+      await work(6000)
+    }
+    expect(errors).toEqual([])
+  })
+
   it.for(['in turn', 'by source'] as const)(
     'that chooses %s, clients keep its address while the topology lists no node as up',
     async (chooses) => {
