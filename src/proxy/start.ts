@@ -56,11 +56,8 @@ export async function startCheckedProxy(
     scheduler: systemScheduler,
     random: systemRandom,
     regions,
-    loadLua: () => {
-      // A new interpreter usually replaces one that a script has filled.
-      freeAbandonedMemories()
-      return Interpreter.load()
-    },
+    loadLua: Interpreter.load,
+    freeAbandonedMemories,
     warn:
       options.onWarning ??
       ((message) => process.stderr.write(`ringcache proxy: WARNING: ${escapeControlCharacters(message)}\n`)),

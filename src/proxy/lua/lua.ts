@@ -24,6 +24,8 @@ export interface LuaPorts {
   readonly random: Random
   readonly scheduler: Scheduler
   loadLua(): Promise<Interpreter>
+  /** Is called after an interpreter that holds much memory has been replaced. */
+  freeAbandonedMemories?(): void
 }
 
 interface Run {
@@ -62,7 +64,9 @@ export class Lua {
   }
 
   async load(): Promise<void> {
+    const hasGrown = this.#interpreter?.hasGrown
     this.#interpreter = await this.#ports.loadLua()
+    if (hasGrown) this.#ports.freeAbandonedMemories?.()
   }
 
   /** Returns the interpreter. @throws Refusal if the Lua package is missing */

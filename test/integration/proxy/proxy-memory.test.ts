@@ -237,20 +237,40 @@ it.runIf(process.platform === 'linux').each(LOADS)(
   },
 )
 
+const FILLING_SCRIPT = "local s = 'x' while true do s = s .. s end"
+const NESTING_SCRIPT = 'local t = {} t[1] = t return t'
+const LARGE_HEAP = 'data:text/javascript,globalThis.held = Array.from({ length: 2e6 }, () => ({}))'
+
+async function startEmbeddedProxy(...nodeFlags: string[]) {
+  const proxy = launchScript([...nodeFlags, MAIN, 'proxy', '--embedded', '--listen', '127.0.0.1:0'])
+  onTestFinished(async () => void (await proxy.end('SIGKILL')))
+  const [, port] = await proxy.printed(/ready: .*:(\d+)\n/)
+  const socket = connect(Number(port), '127.0.0.1').on('error', () => {})
+  onTestFinished(() => void socket.destroy())
+  return { proxy, redis: new RespClient(socket) }
+}
+
+it.for([
+  ['has used little memory', NESTING_SCRIPT, []],
+  ['is stopped in a large heap', FILLING_SCRIPT, ['--import', LARGE_HEAP]],
+] as const)('a proxy forces no full garbage collection after a script that %s', async ([, script, flags]) => {
+  const { proxy, redis } = await startEmbeddedProxy('--trace-gc', ...flags)
+  for (let i = 0; i < 5; i++) expect(await redis.send('EVAL', script, 0)).toMatch(/was stopped/)
+  await proxy.end('SIGTERM')
+  const { output } = await proxy.finished
+  expect(output).toMatch(/Scavenge/)
+  // V8 gives "testing" as the reason for a collection that the program has forced.
+  expect(output.match(/Mark-Compact.* testing;/g)?.length ?? 0).toBe(0)
+})
+
 it.runIf(process.platform === 'linux')(
   'a proxy gives back the memory of scripts that it has stopped',
   async () => {
-    const proxy = launchScript([MAIN, 'proxy', '--embedded', '--listen', '127.0.0.1:0'])
-    onTestFinished(async () => void (await proxy.end('SIGKILL')))
-    const [, port] = await proxy.printed(/ready: .*:(\d+)\n/)
-    const socket = connect(Number(port), '127.0.0.1').on('error', () => {})
-    onTestFinished(() => void socket.destroy())
-    const redis = new RespClient(socket)
+    const { proxy, redis } = await startEmbeddedProxy()
     const peakMib = () =>
       Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${proxy.child.pid}/status`, 'utf8'))?.[1]) / 1024
     const beforeMib = peakMib()
-    for (let i = 0; i < 40; i++)
-      expect(await redis.send('EVAL', "local s = 'x' while true do s = s .. s end", 0)).toMatch(/was stopped/)
+    for (let i = 0; i < 40; i++) expect(await redis.send('EVAL', FILLING_SCRIPT, 0)).toMatch(/was stopped/)
     // Each stopped script leaves an interpreter of about 64 MiB behind.
     expect(peakMib() - beforeMib).toBeLessThan(4 * 64)
   },
