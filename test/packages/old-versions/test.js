@@ -1,13 +1,17 @@
 /** An application may already have an older major version of an optional package. It has to work, or be refused. */
 
 import assert from 'node:assert/strict'
+import buffer from 'node:buffer'
 import { test } from 'node:test'
 import { SignJWT } from 'jose'
 import { connect } from 'ringcache'
-import { avro } from 'ringcache/avro'
 import { cassandraStore } from 'ringcache/cassandra'
 import { kafka } from 'ringcache/kafka'
 import { postgresStore } from 'ringcache/postgres'
+
+// avsc 4 cannot be loaded without SlowBuffer, which the applications that use it have, but Node.js 26 lacks.
+buffer.SlowBuffer ??= new Proxy(Buffer, { construct: (_, [size]) => Buffer.allocUnsafeSlow(size) })
+const { avro } = await import('ringcache/avro')
 
 const { freePort, PATIENT, startNode } = await import(
   `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
