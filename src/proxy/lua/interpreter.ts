@@ -50,7 +50,6 @@ export class Interpreter {
   /** The pointer to the Lua state. The state's stack holds the sandbox's `run` function. */
   readonly #state: number
   readonly #lengthPointer: number
-  readonly #initialBytes: number
   readonly #context = createContext()
   readonly #runTask = new Script('task()')
   #host: Host = () => record({ value: null })
@@ -73,7 +72,6 @@ export class Interpreter {
 
   private constructor(c: LuaModule) {
     this.#c = c
-    this.#initialBytes = c.HEAPU32.byteLength
     this.#lengthPointer = c._malloc(4)
     const allocate: CFunction = (_data, pointer, oldBytes, newBytes) =>
       this.#allocate(pointer, oldBytes >>> 0, newBytes >>> 0)
@@ -97,9 +95,9 @@ export class Interpreter {
     this.#call(1)
   }
 
-  /** Whether scripts have enlarged the WebAssembly memory, which never shrinks. */
-  get hasGrown(): boolean {
-    return this.#c.HEAPU32.byteLength > this.#initialBytes
+  /** Whether the WebAssembly memory, which never shrinks, has grown to the memory limit of a script. */
+  get isLarge(): boolean {
+    return this.#c.HEAPU32.byteLength >= SCRIPT_MEMORY_BYTES
   }
 
   /** Runs a script through the sandbox's `run` function. Call this method only inside `guard`. */

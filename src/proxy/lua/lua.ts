@@ -64,9 +64,9 @@ export class Lua {
   }
 
   async load(): Promise<void> {
-    const hasGrown = this.#interpreter?.hasGrown
+    const wasLarge = this.#interpreter?.isLarge
     this.#interpreter = await this.#ports.loadLua()
-    if (hasGrown) this.#ports.freeAbandonedMemories?.()
+    if (wasLarge) this.#ports.freeAbandonedMemories?.()
   }
 
   /** Returns the interpreter. @throws Refusal if the Lua package is missing */

@@ -252,6 +252,11 @@ async function startEmbeddedProxy(...nodeFlags: string[]) {
 
 it.for([
   ['has used little memory', NESTING_SCRIPT, []],
+  [
+    'has used 20 MiB',
+    `local s = {} for i = 1, 20 do s[i] = ('x'):rep(2 ^ 20) .. i end ${NESTING_SCRIPT}`,
+    [],
+  ],
   ['is stopped in a large heap', FILLING_SCRIPT, ['--import', LARGE_HEAP]],
 ] as const)('a proxy forces no full garbage collection after a script that %s', async ([, script, flags]) => {
   const { proxy, redis } = await startEmbeddedProxy('--trace-gc', ...flags)
