@@ -9,6 +9,7 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
+  readFileSync,
   realpathSync,
   rmSync,
   symlinkSync,
@@ -19,8 +20,11 @@ import { basename, join } from 'node:path'
 import { Recorded, THIS_BUILD } from '../../harness/processes.ts'
 
 const DEBIAN = join(THIS_BUILD, '.ringcache/services/bookworm.tar')
-const NODE_RELEASE = '26.15.1'
-const BASE_IMAGE = 'node:26-bookworm-slim'
+/** The release of Node.js in each base image that the Dockerfile of this or an earlier release names. */
+const NODE_RELEASES: Readonly<Record<string, string>> = {
+  'node:24-bookworm-slim': '24.24.0',
+  'node:26-bookworm-slim': '26.15.1',
+}
 /** The path at which the user's npm settings are mounted during the image build. */
 const NPM_SETTINGS = '/etc/npmrc'
 /**
@@ -50,7 +54,10 @@ export class Podman {
     const variables = ['PATH=/usr/local/bin:/usr/sbin:/usr/bin', `NPM_CONFIG_USERCONFIG=${NPM_SETTINGS}`]
     if (EXTRA_AUTHORITIES !== undefined) variables.push(`NPM_CONFIG_CAFILE=${EXTRA_AUTHORITIES}`)
     const changes = variables.map((one) => `--change=ENV ${one}`)
-    await this.call('import', ...changes, writeBaseImage(this.#folder), BASE_IMAGE)
+    const base = /^FROM (\S+)/m.exec(readFileSync(join(checkout, 'Dockerfile'), 'utf8'))?.[1] ?? ''
+    const nodeRelease = NODE_RELEASES[base]
+    if (nodeRelease === undefined) throw new Error(`add the base image ${base} to NODE_RELEASES`)
+    await this.call('import', ...changes, writeBaseImage(this.#folder, nodeRelease), base)
     const flags = ['--pull=never', '--format=docker', '--layers=false', '--network=host', this.#cgroupFlag]
     await this.#enter(['podman', 'build', ...flags, ...npmMounts(), '--tag', tag, checkout], 'machine')
   }
@@ -149,9 +156,9 @@ function writeSettings(folder: string): NodeJS.ProcessEnv {
 }
 
 /** Returns an archive that stands in for the official image: a minimal Debian with Node.js and npm. */
-function writeBaseImage(folder: string): string {
+function writeBaseImage(folder: string, nodeRelease: string): string {
   const local = join(folder, 'usr/local')
-  const node = printedBy(join(THIS_BUILD, 'scripts/install-node.sh'), NODE_RELEASE)
+  const node = printedBy(join(THIS_BUILD, 'scripts/install-node.sh'), nodeRelease)
   const npm = join(realpathSync(printedBy('sh', '-c', 'command -v npm')), '../..')
   mkdirSync(join(local, 'bin'), { recursive: true })
   cpSync(join(node, 'node'), join(local, 'bin/node'))
