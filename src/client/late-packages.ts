@@ -4,12 +4,17 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import * as portableLz4 from './codecs/lz4-block.ts'
+import { compressSync, uncompressSync } from './codecs/lz4-block.ts'
 import { loadLruCache, loadLz4, loadMsgpackr } from './package-loaders.ts'
+
+interface Lz4 {
+  compressSync(raw: Buffer): Buffer
+  uncompressSync(block: Buffer): Buffer
+}
 
 const DATE_AT_IMPORT = Date
 
-export const lz4: () => typeof portableLz4 = lazyLoader('lz4-napi', loadFastestLz4)
+export const lz4: () => Lz4 = lazyLoader('lz4-napi', loadFastestLz4)
 export const msgpackr: typeof loadMsgpackr = lazyLoader('msgpackr', () => withOriginalDate(loadMsgpackr))
 export const lruCache: typeof loadLruCache = lazyLoader('lru-cache', loadLruCache)
 
@@ -27,12 +32,12 @@ function lazyLoader<T>(name: string, load: () => T): () => T {
   }
 }
 
-function loadFastestLz4(): typeof portableLz4 {
+function loadFastestLz4(): Lz4 {
   try {
     return loadLz4()
   } catch {
     // The package or its binary for this platform is not installed, or the runtime may not load native code.
-    return portableLz4
+    return { compressSync, uncompressSync }
   }
 }
 

@@ -10,10 +10,10 @@
 import { word } from '../../kernel/hash.ts'
 
 const PREFIX_BYTES = 4
-const MATCH_BYTES_MIN = 4
-const OFFSET_MAX = 0xffff
+export const MATCH_BYTES_MIN = 4
+export const OFFSET_MAX = 0xffff
 /** A length of this size does not fit into its half of the token, and continues in further bytes. */
-const LONG_LENGTH = 15
+export const LONG_LENGTH = 15
 /** The format requires that a block ends with five literals, and that no match begins in its last twelve bytes. */
 const LAST_LITERAL_BYTES = 5
 const LAST_MATCH_MARGIN_BYTES = 12
@@ -119,13 +119,13 @@ export function uncompressSync(block: Buffer): Buffer {
 }
 
 /** The callers have checked both ranges. */
-function copy(source: Buffer, from: number, target: Buffer, to: number, length: number): void {
+export function copy(source: Buffer, from: number, target: Buffer, to: number, length: number): void {
   if (length > LOOP_BYTES_MAX) source.copy(target, to, from, from + length)
   else for (let i = 0; i < length; i++) target[to + i] = source[from + i] as number
 }
 
 /** Writes a match at `start`. A match that is longer than its offset repeats the bytes that it has just written. */
-function repeat(raw: Buffer, start: number, offset: number, length: number): void {
+export function repeat(raw: Buffer, start: number, offset: number, length: number): void {
   const [from, end] = [start - offset, start + length]
   if (length <= LOOP_BYTES_MAX) copy(raw, from, raw, start, length)
   else for (let at = start; at < end; at += at - from) raw.copyWithin(at, from, Math.min(at, from + end - at))

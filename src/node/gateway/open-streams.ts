@@ -86,9 +86,9 @@ export class OpenStreams {
       if (!signal.aborted) call.send(reply, onSent, encoding)
     }
     const wire: ReplyWire = {
-      frame(reply) {
+      frame(reply, expandedBytes) {
         beginReply(reply)
-        return call.frame(reply)
+        return call.frame(reply, expandedBytes)
       },
       write: call.write,
       reset: call.reset,

@@ -17,7 +17,7 @@ import type {
   StreamContext,
   StreamReply,
 } from '../../wire/services/cache-streams.ts'
-import { PiecewiseReply } from './piecewise-reply.ts'
+import { type MakeReply, PiecewiseReply } from './piecewise-reply.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
@@ -32,8 +32,6 @@ const LAG_CHECKS = 10
 const LAG_CHECKS_MIN = 2
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256
-
-type MakeReply = () => StreamReply
 
 /** The key or channel and the value of a reply. Streams that share this object get the same reply, which counts once. */
 export interface Content {

@@ -1,10 +1,11 @@
 /**
  * Sends a reply of a gRPC stream that has no room in the budget for connections, so that it does not wait for paused
- * streams. A stored value is in memory anyway, and is written as it is. A decompressed value is kept only during a lease
+ * streams. A stored value is in memory anyway, and is written as it is. A compressed value is decompressed during a lease
  * (kernel/memory/reply-leases.ts), and is written in small copies. So a caller that pauses holds only one such piece.
  */
 
-import { freeResult } from '../../client/codecs/compression.ts'
+import { freeResult, readRawBytes } from '../../client/codecs/compression.ts'
+import { ByteReader } from '../../kernel/bytes.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare } from '../../kernel/memory/connection-budget.ts'
 import type { Borrower } from '../../kernel/memory/reply-leases.ts'
 import {
@@ -13,76 +14,81 @@ import {
   type ReplyWire,
   type StreamReply,
 } from '../../wire/services/cache-streams.ts'
+import { isValidBlock, Lz4Reader, WINDOW_BYTES } from './lz4-reader.ts'
 
-/** After a revocation, a lease covers only this much of the reply, so that more slow readers can hold one at a time. */
-const SECTION_BYTES = 256 * 1024
+/**
+ * Up to this size, a lease covers the whole value, because lz4-napi is several times as fast as `Lz4Reader` on short
+ * matches. A stream carries at most 64 KiB of compressed data, so a larger value has long matches.
+ */
+const WHOLE_BYTES_MAX = 512 * 1024
 
-/** The bytes of the encoded reply from `start` to `end`. */
-interface Section {
-  readonly parts: readonly Uint8Array[]
-  readonly start: number
-  readonly end: number
-  /** The decompressed value, if `parts` contains it. */
-  readonly expanded?: Uint8Array | undefined
+/** Builds a reply. With `keepsLz4`, its value stays compressed whatever the caller accepts. */
+export type MakeReply = (keepsLz4?: true) => StreamReply
+
+interface Layout extends ReplyFrame {
+  readonly dataBytes: number
+  /** The LZ4 block of a value that is decompressed piece by piece. */
+  readonly block?: Uint8Array
 }
 
 export class PiecewiseReply implements Borrower {
-  readonly expandedBytes: number
-  leaseBytes: number
+  readonly leaseBytes: number
+  lossCount = 0
   /** Called when the connection has accepted the last byte. */
   onSent: () => void
   readonly #wire: ReplyWire
   readonly #share: ConnectionShare
-  readonly #make: () => StreamReply
-  #frame: ReplyFrame | undefined
-  #kept: Section | undefined
-  #totalBytes = 0
+  readonly #make: MakeReply
+  readonly #expandedBytes: number
+  #layout: Layout | undefined
+  /** The pieces come from the whole data or from a reader. */
+  #data: Uint8Array | undefined
+  #reader: Lz4Reader | undefined
+  /** How much of the value's data has been written. The frame leaves with the first and the last piece. */
   #writtenBytes = 0
   #isStopped = false
 
-  /**
-   * @param make returns the same value at each call
-   * @param expandedBytes the size of the reply if `make` decompresses the value into a new buffer, and otherwise 0
-   */
+  /** @param expandedBytes the size of the reply if its value must be decompressed, and otherwise 0 */
   constructor(
     wire: ReplyWire,
     share: ConnectionShare,
-    make: () => StreamReply,
+    make: MakeReply,
     expandedBytes: number,
     onSent: () => void,
   ) {
     this.#wire = wire
     this.#share = share
     this.#make = make
-    this.expandedBytes = expandedBytes
-    this.leaseBytes = expandedBytes
+    this.#expandedBytes = expandedBytes
+    this.leaseBytes = expandedBytes > WHOLE_BYTES_MAX ? WINDOW_BYTES : expandedBytes
     this.onSent = onSent
   }
 
   get hasBegun(): boolean {
-    return this.#writtenBytes > 0
+    return this.#layout !== undefined
   }
 
   /** Whether some bytes have been written, but not all. */
   get isPartial(): boolean {
-    return this.hasBegun && this.#writtenBytes < this.#totalBytes
+    return this.#writtenBytes > 0 && this.#writtenBytes !== this.#layout?.dataBytes
+  }
+
+  get startBytes(): number {
+    return this.#layout?.block === undefined ? this.#expandedBytes : this.#writtenBytes
   }
 
   /** Sends the next piece, and after it the others. */
   proceed(): void {
-    if (this.#kept === undefined && this.expandedBytes > 0) this.#share.budget.leases.ask(this)
-    else {
-      this.#kept ??= this.#build()
-      // TLS may keep an encrypted copy of what a full connection cannot take.
-      const isSmall = this.expandedBytes > 0 || this.#share.connection?.isFull()
-      this.#write(this.#kept, isSmall ? ALLOWANCE_BYTES : undefined)
-    }
+    const isCompressed = this.#expandedBytes > 0
+    if (isCompressed && (this.#data ?? this.#reader) === undefined) this.#share.budget.leases.ask(this)
+    // TLS may keep an encrypted copy of what a full connection cannot take.
+    else if (isCompressed || this.#share.connection?.isFull()) this.#write(ALLOWANCE_BYTES)
+    else this.#write(Number.POSITIVE_INFINITY)
   }
 
   /** Writes all that is left. The stream must have room for the whole reply. */
   sendRest(): void {
-    if (this.isPartial)
-      this.#write(this.#kept?.end === this.#totalBytes ? this.#kept : this.#build(), undefined)
+    if (this.isPartial) this.#write(Number.POSITIVE_INFINITY)
   }
 
   /** Sends no further piece. */
@@ -92,43 +98,38 @@ export class PiecewiseReply implements Borrower {
   }
 
   onGranted(): void {
-    const whole = this.#build()
-    if (this.leaseBytes === this.expandedBytes) this.#kept = whole
-    else {
-      const start = this.#writtenBytes
-      const end = Math.min(whole.end, start + this.leaseBytes)
-      this.#kept = { parts: [copyOf(slice(whole.parts, start, end))], start, end }
-      free(whole)
-    }
-    this.proceed()
+    this.#write(ALLOWANCE_BYTES)
   }
 
   onRevoked(): void {
-    free(this.#kept)
-    this.#kept = undefined
-    this.leaseBytes = Math.min(this.expandedBytes, SECTION_BYTES)
+    this.#release()
+    this.lossCount++
   }
 
   #release(): void {
     this.#share.budget.leases.release(this)
-    this.#kept = undefined
+    if (this.#expandedBytes > 0 && this.#data?.length) freeResult(this.#data)
+    this.#reader?.close()
+    this.#data = undefined
+    this.#reader = undefined
   }
 
-  /** @param bytesMax if undefined, the rest of the section is written without a copy */
-  #write(section: Section, bytesMax: number | undefined): void {
-    // The first piece checks the caller's credentials, which can end the stream.
+  #write(bytesMax: number): void {
+    this.#layout ??= this.#layOut()
+    // Framing the reply checks the caller's credentials, which can end the stream.
     if (this.#isStopped) return
-    const end = Math.min(section.end, this.#writtenBytes + (bytesMax ?? section.end))
-    const isCopied = this.expandedBytes > 0 && bytesMax !== undefined
-    const views = slice(section.parts, this.#writtenBytes - section.start, end - section.start)
-    const piece = isCopied ? [copyOf(views)] : views
+    const { head, tail, block, dataBytes } = this.#layout
+    const start = this.#writtenBytes
+    const end = Math.min(dataBytes, start + bytesMax)
+    const parts = [block === undefined ? this.#cut(start, end) : this.#decompress(block, end - start)]
     this.#writtenBytes = end
-    if (end === section.end) {
-      if (isCopied) free(section)
+    if (start === 0) parts.unshift(head)
+    if (end === dataBytes) {
+      parts.push(tail)
       this.#release()
     }
-    this.#wire.write(piece, () => {
-      if (end === this.#totalBytes) this.onSent()
+    this.#wire.write(parts, () => {
+      if (end === dataBytes) this.onSent()
       else if (this.isPartial && !this.#isStopped) {
         this.#share.budget.leases.noteProgress(this)
         this.proceed()
@@ -136,41 +137,38 @@ export class PiecewiseReply implements Borrower {
     })
   }
 
-  #build(): Section {
+  #cut(start: number, end: number): Uint8Array {
+    this.#data ??= dataOf(this.#make())
+    const view = this.#data.subarray(start, end)
+    if (this.#expandedBytes === 0) return view
+    const piece = Buffer.allocUnsafeSlow(view.length)
+    piece.set(view)
+    return piece
+  }
+
+  #decompress(block: Uint8Array, count: number): Uint8Array {
+    if (this.#reader === undefined) {
+      this.#reader = new Lz4Reader(block)
+      this.#reader.read(this.#writtenBytes)
+    }
+    const piece = Buffer.allocUnsafeSlow(count)
+    this.#reader.read(count, piece)
+    return piece
+  }
+
+  /** A damaged block must be found before the first piece leaves, because the caller then gets a gap instead. */
+  #layOut(): Layout {
+    if (this.#expandedBytes > WHOLE_BYTES_MAX) {
+      const compressed = this.#make(true)
+      const r = new ByteReader(dataOf(compressed))
+      const dataBytes = r.remaining > 0 ? readRawBytes(r) : 0
+      const block = r.raw(r.remaining)
+      if (isValidBlock(block, dataBytes))
+        return { ...this.#wire.frame(compressed, dataBytes), dataBytes, block }
+    }
     const reply = this.#make()
-    const data = dataOf(reply)
-    this.#frame ??= this.#wire.frame(reply)
-    const parts = [this.#frame.head, data, this.#frame.tail]
-    this.#totalBytes = lengthOf(parts)
-    return { parts, start: 0, end: this.#totalBytes, expanded: this.expandedBytes > 0 ? data : undefined }
+    const frame = this.#wire.frame(reply)
+    this.#data = dataOf(reply)
+    return { ...frame, dataBytes: this.#data.length }
   }
-}
-
-function free(section: Section | undefined): void {
-  if (section?.expanded?.length) freeResult(section.expanded)
-}
-
-function lengthOf(parts: readonly Uint8Array[]): number {
-  return parts.reduce((sum, { length }) => sum + length, 0)
-}
-
-/** Returns the bytes from `start` to `end` of the joined parts, without copying them. */
-function slice(parts: readonly Uint8Array[], start: number, end: number): Uint8Array[] {
-  let offset = 0
-  return parts.flatMap((part) => {
-    const within = part.subarray(Math.max(0, start - offset), Math.max(0, end - offset))
-    offset += part.length
-    return within.length > 0 ? [within] : []
-  })
-}
-
-/** `Buffer.concat` would keep a whole slab of its pool alive. */
-function copyOf(parts: readonly Uint8Array[]): Uint8Array {
-  const copy = Buffer.allocUnsafeSlow(lengthOf(parts))
-  let at = 0
-  for (const part of parts) {
-    copy.set(part, at)
-    at += part.length
-  }
-  return copy
 }

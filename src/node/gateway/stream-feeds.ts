@@ -91,8 +91,8 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
     }
     trailingGap = undefined
     outbox.add(
-      () => {
-        const value = tryValueMessage(raw, request.acceptLz4, ports.valueBytesMax)
+      (keepsLz4) => {
+        const value = tryValueMessage(raw, keepsLz4 ?? request.acceptLz4, ports.valueBytesMax)
         return value === undefined ? { gap: {} } : { message: { channel, value } }
       },
       content,
@@ -167,7 +167,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
       const raw = valueOfChange(change)
       const bytes = change.type === 'missed' ? 0 : change.key.length + (raw?.bytes.length ?? 0)
       outbox.add(
-        () => watchReply(change, request.acceptLz4, ports.valueBytesMax),
+        (keepsLz4) => watchReply(change, keepsLz4 ?? request.acceptLz4, ports.valueBytesMax),
         bytes + CHANGE_OVERHEAD_BYTES,
         raw && growthBytes(raw, request.acceptLz4, ports.valueBytesMax),
       )

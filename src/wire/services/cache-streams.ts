@@ -60,7 +60,8 @@ export interface ReplyFrame {
 
 /** Sends a reply in several writes. It cannot send the first reply of a stream, which also sends the headers. */
 export interface ReplyWire {
-  frame(reply: StreamReply): ReplyFrame
+  /** @param expandedBytes if given, the frame is for the decompressed value, which has this length */
+  frame(reply: StreamReply, expandedBytes?: number): ReplyFrame
   /** Calls `sent` as `StreamContext.send` does. */
   write(parts: readonly Uint8Array[], sent: () => void): void
   /** Ends the call at once, and drops the reply that waits for the client. */

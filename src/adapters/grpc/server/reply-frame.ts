@@ -15,14 +15,20 @@ const PLACEHOLDER = Buffer.alloc(1)
 const NOTHING = new Uint8Array(0)
 const WIRE_TYPE_VARINT = 0
 
-export function frameOf(reply: StreamReply, serialize: (reply: StreamReply) => Uint8Array): ReplyFrame {
-  const dataBytes = dataOf(reply).length
+/** @param expandedBytes if given, the frame is for the decompressed value, which has this length */
+export function frameOf(
+  reply: StreamReply,
+  serialize: (reply: StreamReply) => Uint8Array,
+  expandedBytes?: number,
+): ReplyFrame {
+  const dataBytes = expandedBytes ?? dataOf(reply).length
+  const standIn = expandedBytes === undefined ? { data: PLACEHOLDER } : { data: PLACEHOLDER, lz4: false }
   let frame: ReplyFrame
   if ('message' in reply) {
-    const message = { ...reply.message, value: { ...reply.message.value, data: PLACEHOLDER } }
+    const message = { ...reply.message, value: { ...reply.message.value, ...standIn } }
     frame = around(serialize({ message }), PATH_OF_MESSAGE, dataBytes)
   } else if ('change' in reply && reply.change.value !== undefined) {
-    const change = { ...reply.change, value: { ...reply.change.value, data: PLACEHOLDER } }
+    const change = { ...reply.change, value: { ...reply.change.value, ...standIn } }
     frame = around(serialize({ ...reply, change }), PATH_OF_CHANGE, dataBytes)
   } else frame = { head: serialize(reply), tail: NOTHING }
   const head = Buffer.allocUnsafe(PREFIX_BYTES + frame.head.length)

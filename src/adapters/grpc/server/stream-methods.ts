@@ -59,7 +59,7 @@ export function streamMethods(
             write(stream, encode(reply, responseSerialize), sent)
           else call.write(reply, sent)
         },
-        frame: (reply) => frameOf(reply, responseSerialize),
+        frame: (reply, expandedBytes) => frameOf(reply, responseSerialize, expandedBytes),
         write: (parts, sent) => write(stream, parts, sent),
         connection: connectionOf(stream),
         reset: () => reset(stream),

@@ -1,9 +1,11 @@
-/** Compares the JavaScript implementation of LZ4 with lz4-napi, on generated content and on damaged blocks. */
+/** Compares the JavaScript implementations of LZ4 with lz4-napi, on generated content and on damaged blocks. */
 
+import { createHash } from 'node:crypto'
 import fc from 'fast-check'
 import * as native from 'lz4-napi'
 import { describe, expect, it } from 'vitest'
 import * as portable from '../../../../src/client/codecs/lz4-block.ts'
+import { isValidBlock, Lz4Reader } from '../../../../src/node/gateway/lz4-reader.ts'
 import { isFull } from '../../../support/runner/test-size.ts'
 
 const numRuns = isFull ? 5000 : 200
@@ -29,8 +31,10 @@ const content = fc.array(fc.tuple(length, length, length, fc.integer()), { maxLe
   return bytes
 })
 
+const NOISE = createHash('shake128', { outputLength: 65_536 }).digest()
+
 /** Returns the content, or undefined if the client would refuse the block. */
-function contentOf(lz4: typeof portable, block: Buffer): Buffer | undefined {
+function contentOf(lz4: Pick<typeof portable, 'uncompressSync'>, block: Buffer): Buffer | undefined {
   try {
     const raw = lz4.uncompressSync(block)
     return raw.length === block.readUInt32LE(0) ? raw : undefined
@@ -47,6 +51,25 @@ describe('LZ4 without the native package', () => {
         expect(native.uncompressSync(own).equals(raw)).toBe(true)
         expect(portable.uncompressSync(own).equals(raw)).toBe(true)
         expect(portable.uncompressSync(native.compressSync(raw)).equals(raw)).toBe(true)
+      }),
+      { numRuns },
+    )
+  })
+
+  it('reads a block in pieces of any sizes, and can skip some of them', () => {
+    const pieces = fc.array(fc.tuple(fc.oneof(length, fc.nat(200_000)), fc.boolean()), { maxLength: 20 })
+    fc.assert(
+      fc.property(content, fc.constantFrom(0, 1, 65_535, 65_536), pieces, (part, period, steps) => {
+        const raw = period === 0 ? part : Buffer.alloc(250_000, Buffer.concat([part, NOISE], period))
+        const reader = new Lz4Reader(native.compressSync(raw).subarray(4))
+        let at = 0
+        for (const [bytesMax, isSkipped] of [...steps, [raw.length, false] as const]) {
+          const expected = raw.subarray(at, at + bytesMax)
+          const piece = isSkipped ? undefined : Buffer.alloc(expected.length)
+          reader.read(expected.length, piece)
+          expect(piece?.equals(expected) ?? true).toBe(true)
+          at += expected.length
+        }
       }),
       { numRuns },
     )
@@ -88,7 +111,9 @@ describe('LZ4 without the native package', () => {
         for (const [at, byte] of changes) whole[4 + (at % (whole.length - 4))] = byte
         if (cut === 0) whole.writeUInt32LE(Math.max(0, raw.length + longer))
         const block = whole.subarray(0, Math.max(4, whole.length - Math.max(0, cut - 5)))
-        expect(contentOf(portable, block)).toEqual(contentOf(native, block))
+        const expected = contentOf(native, block)
+        expect(contentOf(portable, block)).toEqual(expected)
+        expect(isValidBlock(block.subarray(4), block.readUInt32LE(0))).toBe(expected !== undefined)
       }),
       { numRuns: 5 * numRuns },
     )
