@@ -7,6 +7,7 @@
 import { freeResult, readRawBytes } from '../../client/codecs/compression.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare } from '../../kernel/memory/connection-budget.ts'
+import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 import type { Borrower } from '../../kernel/memory/reply-leases.ts'
 import {
   dataOf,
@@ -121,7 +122,8 @@ export class PiecewiseReply implements Borrower {
     const { head, tail, block, dataBytes } = this.#layout
     const start = this.#writtenBytes
     const end = Math.min(dataBytes, start + bytesMax)
-    const parts = [block === undefined ? this.#cut(start, end) : this.#decompress(block, end - start)]
+    const piece = block === undefined ? this.#cut(start, end) : this.#decompress(block, end - start)
+    const parts = [piece]
     this.#writtenBytes = end
     if (start === 0) parts.unshift(head)
     if (end === dataBytes) {
@@ -129,6 +131,8 @@ export class PiecewiseReply implements Borrower {
       this.#release()
     }
     this.#wire.write(parts, () => {
+      // As garbage, the pieces would make a full node evict entries.
+      if (this.#expandedBytes > 0) freeBuffer(piece.buffer)
       if (end === dataBytes) this.onSent()
       else if (this.isPartial && !this.#isStopped) {
         this.#share.budget.leases.noteProgress(this)

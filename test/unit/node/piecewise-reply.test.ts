@@ -56,13 +56,24 @@ function fullNode() {
 
   /** Opens a stream whose caller takes `windowBytes`, with `delayMs` for each write, and then pauses. */
   function open(windowBytes = Number.POSITIVE_INFINITY, delayMs = 1, connection?: Http2Connection) {
-    const seen = { parts: [] as Uint8Array[], bytes: 0, isReset: false, isCancelled: false }
+    const seen = {
+      parts: [] as Uint8Array[],
+      buffers: [] as ArrayBufferLike[],
+      bytes: 0,
+      isReset: false,
+      isCancelled: false,
+    }
     function write(parts: readonly Uint8Array[], sent: () => void): void {
       for (const { length } of parts) seen.bytes += length
-      seen.parts.push(...parts)
+      seen.buffers.push(...parts.map(({ buffer }) => buffer))
       if (seen.bytes > windowBytes) return
-      if (delayMs === 0) time.nextTurn(sent)
-      else time.after(delayMs, sent)
+      // A connection reads the bytes as late as this.
+      const accept = () => {
+        seen.parts.push(Buffer.concat(parts))
+        sent()
+      }
+      if (delayMs === 0) time.nextTurn(accept)
+      else time.after(delayMs, accept)
     }
     const share = budget.open(`stream:${budget.connectionCount}`)
     share.connection = connection
@@ -145,7 +156,7 @@ it.for(SIZES)(
     await time.advance(100)
     expect(budget.leases.lentBytes).toBeLessThan(LENT_BYTES_MAX + bytes + 256)
     for (const { outbox, seen } of streams) {
-      expect(seen.parts.slice(1).map(({ buffer }) => buffer.byteLength)).toEqual([ALLOWANCE_BYTES])
+      expect(seen.buffers.slice(1).map(({ byteLength }) => byteLength)).toEqual([ALLOWANCE_BYTES])
       outbox.close()
       await outbox.finishReply(Promise.resolve())
       expect(seen.isReset).toBe(true)
@@ -278,6 +289,22 @@ it.for(SIZES)(
   },
 )
 
+it.runIf('transfer' in ArrayBuffer.prototype).for([0, 50])(
+  'decompressed bytes are freed once the connection has accepted them, beside %i paused streams',
+  async (pausedCount) => {
+    const { time, budget, open, pause } = fullNode()
+    pause(pausedCount)
+    for (const bytes of SIZES) {
+      const { outbox, seen } = open()
+      outbox.add(...compressed(bytes, 'x'))
+      await time.advance(100)
+      expect(Buffer.concat(seen.parts).equals(Buffer.concat(partsOf(replyWith(bytes, 'x'))))).toBe(true)
+      expect(seen.buffers.slice(1, -1).filter(({ byteLength }) => byteLength > 0)).toEqual([])
+    }
+    budget.close()
+  },
+)
+
 it('a slow link is not cancelled early for streams that send their replies without room', async () => {
   const { time, budget, open } = fullNode()
   const slow = Array.from({ length: 9 }, () => open(undefined, 5000, FULL_CONNECTION))
@@ -294,6 +321,6 @@ it('a stored value leaves at once and without a copy, although it has no room', 
   const reply = replyWith(60_000, 'x')
   const { outbox, seen } = open()
   outbox.add(() => reply, 60_000)
-  expect(seen.parts[1]?.buffer).toBe(dataOf(reply).buffer)
+  expect(seen.buffers[1]).toBe(dataOf(reply).buffer)
   budget.close()
 })
