@@ -1,7 +1,7 @@
 /** Starts a proxy that uses the real clock and network. */
 
 import { HttpPort } from '../adapters/http/http-port.ts'
-import { freeAbandonedMemories } from '../adapters/process/v8-tuning.ts'
+import { discardPages } from '../adapters/process/native-memory.ts'
 import { prometheusText } from '../adapters/prometheus/exposition.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { systemRandom } from '../adapters/system/random.ts'
@@ -57,7 +57,7 @@ export async function startCheckedProxy(
     random: systemRandom,
     regions,
     loadLua: Interpreter.load,
-    freeAbandonedMemories,
+    discardPages,
     warn:
       options.onWarning ??
       ((message) => process.stderr.write(`ringcache proxy: WARNING: ${escapeControlCharacters(message)}\n`)),

@@ -13,6 +13,7 @@ import { createRequire } from 'node:module'
 import { CacheError } from '../../kernel/errors.ts'
 import type { BufferAllocator } from '../../kernel/memory/process-memory.ts'
 import { noteAllocated } from '../system/allocated-bytes.ts'
+import { IS_NODE } from '../system/runtime.ts'
 
 export interface NativeMemory extends BufferAllocator {
   /** The total size of the buffers that are allocated and not freed. */
@@ -32,6 +33,7 @@ const MADV_DONTFORK = 10
 const MADV_NOHUGEPAGE = 15
 const M_TRIM_THRESHOLD = -1
 const M_MMAP_THRESHOLD = -3
+const MADVISE = 'int madvise(void *, size_t, int)'
 /**
  * The fixed value for malloc's trim and mmap thresholds. If they are not fixed, glibc keeps raising them, until each
  * thread's heap can hold 64 MiB of free memory that `malloc_trim` does not release.
@@ -63,11 +65,11 @@ export function mappedBytes(): number {
 
 /** @throws Error if koffi is not installed, or cannot be loaded */
 export function loadNativeMemory(): NativeMemory {
-  const koffi = createRequire(import.meta.url)('koffi') as typeof import('koffi')
+  const koffi = loadKoffi()
   const libc = koffi.load(null)
   const mmap = libc.func('intptr_t mmap(void *, size_t, int, int, int, long)')
   const munmap = libc.func('int munmap(intptr_t, size_t)')
-  const madvise = libc.func('int madvise(void *, size_t, int)')
+  const madvise = libc.func(MADVISE)
   /**
    * Freed buffers that are kept for reuse. Their pages have been released, so they occupy only address space. Reusing
    * them avoids garbage collections, which V8 triggers as new buffers are created.
@@ -108,6 +110,23 @@ export function loadNativeMemory(): NativeMemory {
     },
     trim: mallocTrim(libc),
   }
+}
+
+/**
+ * Returns the pages of a WebAssembly memory that nothing uses any more. Node.js 26 would keep hundreds of megabytes of
+ * such memories, and a forced garbage collection would pause the process.
+ */
+export function discardPages(memory: Uint8Array): void {
+  if (!IS_NODE || process.platform !== 'linux') return
+  try {
+    loadKoffi().load(null).func(MADVISE)(memory, memory.length, MADV_DONTNEED)
+  } catch {
+    // Without koffi, the memory is left to the garbage collector.
+  }
+}
+
+function loadKoffi(): typeof import('koffi') {
+  return createRequire(import.meta.url)('koffi')
 }
 
 function mallocTrim(libc: ReturnType<typeof import('koffi').load>): () => void {

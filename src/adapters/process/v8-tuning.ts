@@ -43,11 +43,7 @@ const SETTLED_AFTER_MS = 3000
 const PAUSE_MS = 750
 const COMPILER_BYTES_MAX = 8 * 1024 * 1024
 const CATCH_UP_MS = 100
-/** A full collection of a heap of this size takes less time than a script needs to fill its interpreter. */
-const SMALL_HEAP_BYTES = 48 * 1024 * 1024
 
-/** Whether `limitHeapGrowth` was called, which means that the process runs nothing but a proxy. */
-let isHeapLimited = false
 /**
  * The thresholds for this Node.js version, or undefined until `optimizeSooner` is called. Until then,
  * `delayOptimization` and `pauseOptimization` do nothing, so an embedded node can safely call them.
@@ -116,17 +112,7 @@ function pauseFor(ms: number): void {
  * would exceed its documented memory requirement.
  */
 export function limitHeapGrowth(): void {
-  isHeapLimited = IS_NODE
   if (IS_NODE) setFlagsFromString('--heap-growing-percent=100')
-}
-
-/**
- * Frees the WebAssembly memories that nothing uses, of which Node.js 26 would keep hundreds of megabytes. It does
- * nothing unless `limitHeapGrowth` was called, so that it never pauses an application. A large heap is left to V8,
- * because a full collection would pause it for too long, and an incremental one ends too late to help.
- */
-export function freeAbandonedMemories(): void {
-  if (isHeapLimited && getHeapStatistics().used_heap_size <= SMALL_HEAP_BYTES) collect('full')
 }
 
 /**

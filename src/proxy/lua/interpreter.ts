@@ -95,9 +95,10 @@ export class Interpreter {
     this.#call(1)
   }
 
-  /** Whether the WebAssembly memory, which never shrinks, has grown to the memory limit of a script. */
-  get isLarge(): boolean {
-    return this.#c.HEAPU32.byteLength >= SCRIPT_MEMORY_BYTES
+  /** Returns the WebAssembly memory, which never shrinks. */
+  memory(): Buffer {
+    if (this.#heap.length !== this.#c.HEAPU32.byteLength) this.#heap = Buffer.from(this.#c.HEAPU32.buffer)
+    return this.#heap
   }
 
   /** Runs a script through the sandbox's `run` function. Call this method only inside `guard`. */
@@ -163,7 +164,7 @@ export class Interpreter {
     else if (typeof value === 'string') {
       const pointer = c._malloc(value.length + 1)
       if (pointer === 0) throw outOfMemory()
-      this.#memory().write(value, pointer, 'latin1')
+      this.memory().write(value, pointer, 'latin1')
       c._lua_pushlstring(thread, pointer, value.length)
       c._free(pointer)
     } else {
@@ -192,7 +193,7 @@ export class Interpreter {
         const start = c._lua_tolstring(thread, index, this.#lengthPointer)
         const length = c.HEAPU32[this.#lengthPointer / 4] ?? 0
         this.#readBytes += length
-        return this.#memory().toString('latin1', start, start + length)
+        return this.memory().toString('latin1', start, start + length)
       }
       case Type.table: {
         if (depth > NESTING_MAX) throw stopped(`its tables are nested more than ${NESTING_MAX} deep`)
@@ -206,11 +207,6 @@ export class Interpreter {
       default:
         return undefined
     }
-  }
-
-  #memory(): Buffer {
-    if (this.#heap.length !== this.#c.HEAPU32.byteLength) this.#heap = Buffer.from(this.#c.HEAPU32.buffer)
-    return this.#heap
   }
 }
 

@@ -18,14 +18,16 @@ export const LUA_MISSING =
 
 /** How long scripts run back to back before the proxy yields to the event loop. */
 const SLICE_MS = 10
+/** A smaller interpreter is left to the garbage collector. */
+const DISCARDED_BYTES_MIN = 32 * 1024 * 1024
 
 export interface LuaPorts {
   readonly clock: Clock
   readonly random: Random
   readonly scheduler: Scheduler
   loadLua(): Promise<Interpreter>
-  /** Is called after an interpreter that holds much memory has been replaced. */
-  freeAbandonedMemories?(): void
+  /** Frees the memory of an interpreter that has been replaced. */
+  discardPages?(memory: Uint8Array): void
 }
 
 interface Run {
@@ -64,9 +66,10 @@ export class Lua {
   }
 
   async load(): Promise<void> {
-    const wasLarge = this.#interpreter?.isLarge
+    const abandoned = this.#interpreter?.memory()
     this.#interpreter = await this.#ports.loadLua()
-    if (wasLarge) this.#ports.freeAbandonedMemories?.()
+    if (abandoned !== undefined && abandoned.length >= DISCARDED_BYTES_MIN)
+      this.#ports.discardPages?.(abandoned)
   }
 
   /** Returns the interpreter. @throws Refusal if the Lua package is missing */

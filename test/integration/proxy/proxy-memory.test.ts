@@ -238,8 +238,6 @@ it.runIf(process.platform === 'linux').each(LOADS)(
 )
 
 const FILLING_SCRIPT = "local s = 'x' while true do s = s .. s end"
-const NESTING_SCRIPT = 'local t = {} t[1] = t return t'
-const LARGE_HEAP = 'data:text/javascript,globalThis.held = Array.from({ length: 2e6 }, () => ({}))'
 
 async function startEmbeddedProxy(...nodeFlags: string[]) {
   const proxy = launchScript([...nodeFlags, MAIN, 'proxy', '--embedded', '--listen', '127.0.0.1:0'])
@@ -250,17 +248,9 @@ async function startEmbeddedProxy(...nodeFlags: string[]) {
   return { proxy, redis: new RespClient(socket) }
 }
 
-it.for([
-  ['has used little memory', NESTING_SCRIPT, []],
-  [
-    'has used 20 MiB',
-    `local s = {} for i = 1, 20 do s[i] = ('x'):rep(2 ^ 20) .. i end ${NESTING_SCRIPT}`,
-    [],
-  ],
-  ['is stopped in a large heap', FILLING_SCRIPT, ['--import', LARGE_HEAP]],
-] as const)('a proxy forces no full garbage collection after a script that %s', async ([, script, flags]) => {
-  const { proxy, redis } = await startEmbeddedProxy('--trace-gc', ...flags)
-  for (let i = 0; i < 5; i++) expect(await redis.send('EVAL', script, 0)).toMatch(/was stopped/)
+it('a proxy forces no full garbage collection after a script that it has stopped', async () => {
+  const { proxy, redis } = await startEmbeddedProxy('--trace-gc')
+  for (let i = 0; i < 5; i++) expect(await redis.send('EVAL', FILLING_SCRIPT, 0)).toMatch(/was stopped/)
   await proxy.end('SIGTERM')
   const { output } = await proxy.finished
   expect(output).toMatch(/Scavenge/)
@@ -278,5 +268,6 @@ it.runIf(process.platform === 'linux')(
     for (let i = 0; i < 40; i++) expect(await redis.send('EVAL', FILLING_SCRIPT, 0)).toMatch(/was stopped/)
     // Each stopped script leaves an interpreter of about 64 MiB behind.
     expect(peakMib() - beforeMib).toBeLessThan(4 * 64)
+    expect(await redis.send('EVAL', 'return 7', 0)).toBe(':7')
   },
 )
