@@ -30,6 +30,7 @@ import {
 import type { Topology } from '../topology/topology.ts'
 import { ACCEPTED_VALUE, BALLOT } from '../wire/peers/control-frames.ts'
 import type { AcceptorState } from './acceptor.ts'
+import { compareBallots } from './ballot.ts'
 
 const DISK_KEY = 'node/disk'
 const RECORD_KEY = 'register/record'
@@ -98,7 +99,7 @@ export class ConsensusStore {
    * @throws CacheError if the state may not have reached the disk
    */
   async saveSlot(state: AcceptorState): Promise<void> {
-    await this.#write([{ key: SLOT_KEY, value: marked(encodeSlot(state), this.#last) }], { sync: true })
+    await this.#write([{ key: SLOT_KEY, value: storedSlot(state, this.#last) }], { sync: true })
   }
 
   /**
@@ -209,8 +210,12 @@ function checked(bytes: Uint8Array, topology: Topology): Uint8Array {
   return isSupported(topology, 'checksums') ? withChecksum(bytes) : bytes
 }
 
-function marked(bytes: Uint8Array, topology: Topology | undefined): Uint8Array {
-  return topology !== undefined && isSupported(topology, 'checksums') ? withChecksum(bytes, CHECKED) : bytes
+/** A vote with a checksum leaves out the promise of the accepted ballot, because accepting implies that promise. */
+function storedSlot(state: AcceptorState, topology: Topology | undefined): Uint8Array {
+  if (topology === undefined || !isSupported(topology, 'checksums')) return encodeSlot(state)
+  const { promised, accepted } = state
+  const isImplied = promised && accepted && compareBallots(promised, accepted.ballot) === 0
+  return withChecksum(encodeSlot(isImplied ? { ...state, promised: undefined } : state), CHECKED)
 }
 
 function unmarked(stored: Uint8Array): Uint8Array {
@@ -270,5 +275,5 @@ function decodeSlot(bytes: Uint8Array): AcceptorState {
   const promised = (parts & 1) === 0 ? undefined : BALLOT.read(r)
   const accepted = (parts & 2) === 0 ? undefined : ACCEPTED_VALUE.read(r)
   if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'trailing bytes')
-  return { slot, promised, accepted }
+  return { slot, promised: promised ?? accepted?.ballot, accepted }
 }

@@ -172,6 +172,22 @@ describe('storing topologies that differ only in their partitions', () => {
     }
   })
 
+  it.for([10, 11])(
+    'at feature level %i, the store restores the promise beside an accepted value',
+    async (featureLevel) => {
+      const disk = new MemoryStore()
+      const store = await ConsensusStore.open(disk, new SeededRandom(1))
+      const topology = { ...(history(1)[0] as Topology), featureLevel }
+      await store.saveRecord(topology, encode(topology), { sync: false })
+      const accepted = { ballot, value: Uint8Array.of(1, 2, 3) }
+      for (const promised of [ballot, { ...ballot, round: ballot.round + 1 }, { ...ballot, proposer: 'z' }]) {
+        const state = { slot: topology.epoch + 1, promised, accepted }
+        await store.saveSlot(state)
+        expect((await ConsensusStore.open(disk, new SeededRandom(2))).kept.acceptor).toEqual(state)
+      }
+    },
+  )
+
   it('the store writes small deltas, and removes outdated deltas', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))
