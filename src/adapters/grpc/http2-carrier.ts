@@ -6,6 +6,7 @@
 import type { Http2Stream } from 'node:http2'
 import type { Carrier, CarrierEvents } from './carrier.ts'
 import { MessageWriter } from './message-framing.ts'
+import { PendingWrite } from './pending-write.ts'
 import { SpentReads } from './spent-reads.ts'
 import { StreamPings } from './stream-pings.ts'
 
@@ -29,6 +30,7 @@ export class Http2Carrier implements Carrier {
   /** What waits until the stream has written its present portion. An entry without bytes ends the stream. */
   readonly #waiting: { bytes: Uint8Array | undefined; readonly done: (() => void) | undefined }[] = []
   #waitingBytes = 0
+  #pendingWrite: PendingWrite | undefined
 
   /**
    * @param isAlone returns whether this stream is the only stream that its connection has ever had
@@ -81,13 +83,15 @@ export class Http2Carrier implements Carrier {
       sent()
       return
     }
+    this.#pendingWrite ??= new PendingWrite(stream)
     const bytes = parts.reduce((sum, part) => sum + part.length, 0)
     this.pings?.sent()
     stream.cork()
     this.#write(this.#writer.frame(head, bytes), this.#written)
     // Called when the socket has taken the last part, or when the stream is destroyed.
     const done = (): void => {
-      sent()
+      if (stream.destroyed) this.#pendingWrite?.afterwards(sent)
+      else sent()
       this.#checkDrained()
     }
     for (const [index, part] of parts.entries())
