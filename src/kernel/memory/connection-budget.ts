@@ -162,7 +162,7 @@ export class ConnectionBudget {
 
   constructor(ports: ConnectionBudgetPorts) {
     this.#ports = ports
-    this.leases = new ReplyLeases(ports.scheduler)
+    this.leases = new ReplyLeases(ports.scheduler, ports.memory.limitBytes)
     this.#queuesBytes = Math.max(QUEUES_BYTES, ports.creditBytes)
     this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
   }

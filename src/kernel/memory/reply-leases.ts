@@ -7,25 +7,27 @@
  * whose leases allow more time after each loss. The number of new beginnings therefore does not grow with the value.
  *
  * Invariants:
- * - Each queue grants a lease only while its holders keep less than LENT_BYTES_MAX, and in the order of the requests.
+ * - Each queue grants a lease only while its holders keep less than its limit, and in the order of the requests.
  * - A lease is revoked only for a stream that waits in the same queue, and only if its holder waits for its caller. So a
  *   new reply never waits for the network of another stream.
  */
 
 import type { Scheduler } from '../scheduler.ts'
 
-export const LENT_BYTES_MAX: number = 3 * 1024 * 1024
+export const LENT_BYTES: number = 3 * 1024 * 1024
+/** Distant readers keep their leases for long, so the second queue may lend this share of a larger node's memory. */
+const LATER_SHARE = 1 / 64
 /** A connection that has room accepts a write within this many turns of the event loop. */
 const IDLE_TURNS_MAX = 3
 const TICK_MS = 10
-/** For how many ticks the second lease of a reply may be idle, then the third, and so on. */
-const IDLE_TICKS_MAX = [2, 8, 32]
+/** For how many ticks the second lease of a reply may be idle, then the third, and then each further one. */
+const IDLE_TICKS_MAX = [2, 16]
 const LAST_IDLE_TICKS_MAX = 128
 /** Limits the work in one turn of the event loop. */
 const BYTES_PER_TURN = 4 * 1024 * 1024
 
 export interface Borrower {
-  /** What it keeps during a lease. This must not change. */
+  /** What it keeps during a lease. This must not change while it holds one. */
   readonly leaseBytes: number
   /** How many leases the reply has lost. */
   readonly lossCount: number
@@ -39,9 +41,10 @@ export class ReplyLeases {
   readonly #first: LeaseQueue
   readonly #later: LeaseQueue
 
-  constructor(scheduler: Scheduler) {
-    this.#first = new LeaseQueue(scheduler, (task) => scheduler.nextTurn(task))
-    this.#later = new LeaseQueue(scheduler, (task) => scheduler.after(TICK_MS, task))
+  constructor(scheduler: Scheduler, memoryLimitBytes: number) {
+    const laterBytes = Math.max(LENT_BYTES, memoryLimitBytes * LATER_SHARE)
+    this.#first = new LeaseQueue(LENT_BYTES, scheduler, (task) => scheduler.nextTurn(task))
+    this.#later = new LeaseQueue(laterBytes, scheduler, (task) => scheduler.after(TICK_MS, task))
   }
 
   get lentBytes(): number {
@@ -68,6 +71,7 @@ export class ReplyLeases {
 
 class LeaseQueue {
   lentBytes = 0
+  readonly #limitBytes: number
   readonly #scheduler: Scheduler
   readonly #afterTick: (task: () => void) => void
   readonly #waiting = new Set<Borrower>()
@@ -78,7 +82,8 @@ class LeaseQueue {
   #isTickScheduled = false
   #isGrantScheduled = false
 
-  constructor(scheduler: Scheduler, afterTick: (task: () => void) => void) {
+  constructor(limitBytes: number, scheduler: Scheduler, afterTick: (task: () => void) => void) {
+    this.#limitBytes = limitBytes
     this.#scheduler = scheduler
     this.#afterTick = afterTick
   }
@@ -101,7 +106,7 @@ class LeaseQueue {
 
   #schedule(): void {
     if (this.#waiting.size === 0) return
-    if (this.lentBytes < LENT_BYTES_MAX) {
+    if (this.lentBytes < this.#limitBytes) {
       if (!this.#isGrantScheduled) this.#scheduler.nextTurn(this.#grant)
       this.#isGrantScheduled = true
     } else {
@@ -113,7 +118,7 @@ class LeaseQueue {
   readonly #grant = (): void => {
     let bytes = 0
     for (const borrower of this.#waiting) {
-      if (this.lentBytes >= LENT_BYTES_MAX || bytes >= BYTES_PER_TURN) break
+      if (this.lentBytes >= this.#limitBytes || bytes >= BYTES_PER_TURN) break
       this.#waiting.delete(borrower)
       this.#holders.set(borrower, this.#tickCount)
       this.lentBytes += borrower.leaseBytes

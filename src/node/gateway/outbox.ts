@@ -9,15 +9,13 @@
  * connection has accepted it, or until it gets room. From then on, the budget cancels a caller that does not read.
  */
 
-import { freeResult } from '../../client/codecs/compression.ts'
 import type { CacheError } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
-import {
-  dataOf,
-  type ReplyWire,
-  type SharedEncoding,
-  type StreamContext,
-  type StreamReply,
+import type {
+  ReplyWire,
+  SharedEncoding,
+  StreamContext,
+  StreamReply,
 } from '../../wire/services/cache-streams.ts'
 import { type MakeReply, PiecewiseReply } from './piecewise-reply.ts'
 
@@ -193,8 +191,7 @@ export class Outbox implements Holder {
     }
   }
 
-  #sendWhole(next: Queued): void {
-    const { make, content, isShared } = next
+  #sendWhole({ make, content, isShared }: Queued): void {
     this.#pieces?.stop()
     this.#pieces = undefined
     if (isShared) {
@@ -202,19 +199,13 @@ export class Outbox implements Holder {
       const { sending } = content
       sending.senders.add(this)
       this.#send(sending.reply, this.#sendNext, sending)
-    } else if (expandedBytesOf(next) > ALLOWANCE_BYTES) {
-      // As garbage, decompressed values would make a full node evict entries.
-      const reply = make()
-      this.#send(reply, () => {
-        if (dataOf(reply).length > 0) freeResult(dataOf(reply))
-        this.#sendNext()
-      })
     } else this.#send(make(), this.#sendNext)
   }
 
   #sendInPieces(next: Queued): void {
     if (this.#wire === undefined) return
-    this.#pieces = new PiecewiseReply(this.#wire, this.#share, next.make, expandedBytesOf(next), () => {
+    const expandedBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
+    this.#pieces = new PiecewiseReply(this.#wire, this.#share, next.make, expandedBytes, () => {
       this.#pieces = undefined
       if (this.#state === 'awaiting-room') {
         this.#share.budget.stopWaiting(this.#share)
@@ -268,11 +259,6 @@ export class Outbox implements Holder {
     this.heldBytes = bytes
     this.#share.update()
   }
-}
-
-/** Returns the size of a reply whose value must be decompressed, and otherwise 0. */
-function expandedBytesOf(queued: Queued): number {
-  return queued.builtBytes > storedBytes(queued) ? queued.builtBytes : 0
 }
 
 function storedBytes(queued: Queued | undefined): number {

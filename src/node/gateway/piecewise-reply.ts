@@ -7,7 +7,6 @@
 import { freeResult, readRawBytes } from '../../client/codecs/compression.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare } from '../../kernel/memory/connection-budget.ts'
-import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 import type { Borrower } from '../../kernel/memory/reply-leases.ts'
 import {
   dataOf,
@@ -18,7 +17,7 @@ import {
 import { isValidBlock, Lz4Reader, WINDOW_BYTES } from './lz4-reader.ts'
 
 /**
- * Up to this size, a lease covers the whole value, because lz4-napi is several times as fast as `Lz4Reader` on short
+ * Up to this size, the first lease covers the whole value, because lz4-napi is several times as fast as `Lz4Reader` on short
  * matches. A stream carries at most 64 KiB of compressed data, so a larger value has long matches.
  */
 const WHOLE_BYTES_MAX = 512 * 1024
@@ -28,12 +27,9 @@ export type MakeReply = (keepsLz4?: true) => StreamReply
 
 interface Layout extends ReplyFrame {
   readonly dataBytes: number
-  /** The LZ4 block of a value that is decompressed piece by piece. */
-  readonly block?: Uint8Array
 }
 
 export class PiecewiseReply implements Borrower {
-  readonly leaseBytes: number
   lossCount = 0
   /** Called when the connection has accepted the last byte. */
   onSent: () => void
@@ -61,7 +57,6 @@ export class PiecewiseReply implements Borrower {
     this.#share = share
     this.#make = make
     this.#expandedBytes = expandedBytes
-    this.leaseBytes = expandedBytes > WHOLE_BYTES_MAX ? WINDOW_BYTES : expandedBytes
     this.onSent = onSent
   }
 
@@ -74,8 +69,12 @@ export class PiecewiseReply implements Borrower {
     return this.#writtenBytes > 0 && this.#writtenBytes !== this.#layout?.dataBytes
   }
 
+  get leaseBytes(): number {
+    return this.#usesReader ? WINDOW_BYTES : this.#expandedBytes
+  }
+
   get startBytes(): number {
-    return this.#layout?.block === undefined ? this.#expandedBytes : this.#writtenBytes
+    return this.#usesReader && this.hasBegun ? this.#writtenBytes : this.#expandedBytes
   }
 
   /** Sends the next piece, and after it the others. */
@@ -107,6 +106,11 @@ export class PiecewiseReply implements Borrower {
     this.lossCount++
   }
 
+  /** A stream that has lost a lease may be slow, and so keeps as little as possible. */
+  get #usesReader(): boolean {
+    return this.#expandedBytes > (this.lossCount === 0 ? WHOLE_BYTES_MAX : WINDOW_BYTES)
+  }
+
   #release(): void {
     this.#share.budget.leases.release(this)
     if (this.#expandedBytes > 0 && this.#data?.length) freeResult(this.#data)
@@ -119,11 +123,12 @@ export class PiecewiseReply implements Borrower {
     this.#layout ??= this.#layOut()
     // Framing the reply checks the caller's credentials, which can end the stream.
     if (this.#isStopped) return
-    const { head, tail, block, dataBytes } = this.#layout
+    const { head, tail, dataBytes } = this.#layout
     const start = this.#writtenBytes
     const end = Math.min(dataBytes, start + bytesMax)
-    const piece = block === undefined ? this.#cut(start, end) : this.#decompress(block, end - start)
-    const parts = [piece]
+    const parts = [
+      this.#data === undefined && this.#usesReader ? this.#decompress(end - start) : this.#cut(start, end),
+    ]
     this.#writtenBytes = end
     if (start === 0) parts.unshift(head)
     if (end === dataBytes) {
@@ -131,8 +136,6 @@ export class PiecewiseReply implements Borrower {
       this.#release()
     }
     this.#wire.write(parts, () => {
-      // As garbage, the pieces would make a full node evict entries.
-      if (this.#expandedBytes > 0) freeBuffer(piece.buffer)
       if (end === dataBytes) this.onSent()
       else if (this.isPartial && !this.#isStopped) {
         this.#share.budget.leases.noteProgress(this)
@@ -150,9 +153,9 @@ export class PiecewiseReply implements Borrower {
     return piece
   }
 
-  #decompress(block: Uint8Array, count: number): Uint8Array {
+  #decompress(count: number): Uint8Array {
     if (this.#reader === undefined) {
-      this.#reader = new Lz4Reader(block)
+      this.#reader = new Lz4Reader(blockOf(this.#make(true)).block)
       this.#reader.read(this.#writtenBytes)
     }
     const piece = Buffer.allocUnsafeSlow(count)
@@ -162,17 +165,21 @@ export class PiecewiseReply implements Borrower {
 
   /** A damaged block must be found before the first piece leaves, because the caller then gets a gap instead. */
   #layOut(): Layout {
-    if (this.#expandedBytes > WHOLE_BYTES_MAX) {
+    if (this.#usesReader) {
       const compressed = this.#make(true)
-      const r = new ByteReader(dataOf(compressed))
-      const dataBytes = r.remaining > 0 ? readRawBytes(r) : 0
-      const block = r.raw(r.remaining)
-      if (isValidBlock(block, dataBytes))
-        return { ...this.#wire.frame(compressed, dataBytes), dataBytes, block }
+      const { block, dataBytes } = blockOf(compressed)
+      if (isValidBlock(block, dataBytes)) return { ...this.#wire.frame(compressed, dataBytes), dataBytes }
     }
     const reply = this.#make()
     const frame = this.#wire.frame(reply)
     this.#data = dataOf(reply)
     return { ...frame, dataBytes: this.#data.length }
   }
+}
+
+/** Returns the LZ4 block of the reply's compressed value, and the length of its content. A gap has an empty block. */
+function blockOf(reply: StreamReply): { readonly block: Uint8Array; readonly dataBytes: number } {
+  const r = new ByteReader(dataOf(reply))
+  const dataBytes = r.remaining > 0 ? readRawBytes(r) : 0
+  return { block: r.raw(r.remaining), dataBytes }
 }

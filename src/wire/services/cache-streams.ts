@@ -75,7 +75,7 @@ export interface SharedEncoding {
 
 export interface StreamContext extends CallContext, ReplyWire {
   /**
-   * Sends a reply, and calls `sent` once the connection has accepted it and no longer reads its bytes. If the client stops reading, `sent` is never
+   * Sends a reply, and calls `sent` once the connection has accepted it. If the client stops reading, `sent` is never
    * called. The first reply of a stream cannot have a shared encoding.
    */
   send(reply: StreamReply, sent: () => void, encoding?: SharedEncoding): void

@@ -6,7 +6,7 @@ import { frameOf } from '../../../src/adapters/grpc/server/reply-frame.ts'
 import { compress } from '../../../src/client/codecs/compression.ts'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'
 import { ALLOWANCE_BYTES, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
-import { LENT_BYTES_MAX } from '../../../src/kernel/memory/reply-leases.ts'
+import { LENT_BYTES } from '../../../src/kernel/memory/reply-leases.ts'
 import type { Http2Connection } from '../../../src/kernel/memory/sibling-streams.ts'
 import { Lz4Reader } from '../../../src/node/gateway/lz4-reader.ts'
 import { type Content, Outbox } from '../../../src/node/gateway/outbox.ts'
@@ -56,24 +56,13 @@ function fullNode() {
 
   /** Opens a stream whose caller takes `windowBytes`, with `delayMs` for each write, and then pauses. */
   function open(windowBytes = Number.POSITIVE_INFINITY, delayMs = 1, connection?: Http2Connection) {
-    const seen = {
-      parts: [] as Uint8Array[],
-      buffers: [] as ArrayBufferLike[],
-      bytes: 0,
-      isReset: false,
-      isCancelled: false,
-    }
+    const seen = { parts: [] as Uint8Array[], bytes: 0, isReset: false, isCancelled: false }
     function write(parts: readonly Uint8Array[], sent: () => void): void {
       for (const { length } of parts) seen.bytes += length
-      seen.buffers.push(...parts.map(({ buffer }) => buffer))
+      seen.parts.push(...parts)
       if (seen.bytes > windowBytes) return
-      // A connection reads the bytes as late as this.
-      const accept = () => {
-        seen.parts.push(Buffer.concat(parts))
-        sent()
-      }
-      if (delayMs === 0) time.nextTurn(accept)
-      else time.after(delayMs, accept)
+      if (delayMs === 0) time.nextTurn(sent)
+      else time.after(delayMs, sent)
     }
     const share = budget.open(`stream:${budget.connectionCount}`)
     share.connection = connection
@@ -154,9 +143,9 @@ it.for(SIZES)(
     const streams = Array.from({ length: 100 }, () => open(0))
     for (const { outbox } of streams) outbox.add(...compressed(bytes, 'x'))
     await time.advance(100)
-    expect(budget.leases.lentBytes).toBeLessThan(LENT_BYTES_MAX + bytes + 256)
+    expect(budget.leases.lentBytes).toBeLessThan(LENT_BYTES + bytes + 256)
     for (const { outbox, seen } of streams) {
-      expect(seen.buffers.slice(1).map(({ byteLength }) => byteLength)).toEqual([ALLOWANCE_BYTES])
+      expect(seen.parts.slice(1).map(({ buffer }) => buffer.byteLength)).toEqual([ALLOWANCE_BYTES])
       outbox.close()
       await outbox.finishReply(Promise.resolve())
       expect(seen.isReset).toBe(true)
@@ -289,18 +278,32 @@ it.for(SIZES)(
   },
 )
 
-it.runIf('transfer' in ArrayBuffer.prototype).for([0, 50])(
-  'decompressed bytes are freed once the connection has accepted them, beside %i paused streams',
+it.for([0, 50])(
+  'written bytes stay intact after their write has ended, beside %i paused streams',
   async (pausedCount) => {
     const { time, budget, open, pause } = fullNode()
     pause(pausedCount)
     for (const bytes of SIZES) {
       const { outbox, seen } = open()
-      outbox.add(...compressed(bytes, 'x'))
+      outbox.add(...compressed(bytes, 'xyz'))
       await time.advance(100)
-      expect(Buffer.concat(seen.parts).equals(Buffer.concat(partsOf(replyWith(bytes, 'x'))))).toBe(true)
-      expect(seen.buffers.slice(1, -1).filter(({ byteLength }) => byteLength > 0)).toEqual([])
+      // The socket of a destroyed stream reads them as late as this.
+      expect(Buffer.concat(seen.parts).equals(Buffer.concat(partsOf(replyWith(bytes, 'xyz'))))).toBe(true)
     }
+    budget.close()
+  },
+)
+
+it.for([100_000, 500_000, 600_000])(
+  '40 distant readers of %i bytes all proceed at the same time',
+  async (bytes) => {
+    const { time, budget, open, pause } = fullNode()
+    pause(50)
+    const readers = Array.from({ length: 40 }, () => open(undefined, 20))
+    const reply = compressed(bytes, 'x')
+    for (const { outbox } of readers) outbox.add(...reply)
+    await time.advance(20 * Math.ceil(bytes / ALLOWANCE_BYTES) + 20)
+    expect(readers.filter(({ seen }) => seen.bytes > bytes).length).toBe(40)
     budget.close()
   },
 )
@@ -321,6 +324,6 @@ it('a stored value leaves at once and without a copy, although it has no room', 
   const reply = replyWith(60_000, 'x')
   const { outbox, seen } = open()
   outbox.add(() => reply, 60_000)
-  expect(seen.buffers[1]).toBe(dataOf(reply).buffer)
+  expect(seen.parts[1]?.buffer).toBe(dataOf(reply).buffer)
   budget.close()
 })

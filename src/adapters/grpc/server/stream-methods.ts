@@ -14,6 +14,7 @@ import {
   type StreamReply,
   type StreamRequests,
 } from '../../../wire/services/cache-streams.ts'
+import { noteAllocated } from '../../system/allocated-bytes.ts'
 import { PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { connectionOf, reset } from './call-transfer.ts'
@@ -94,9 +95,15 @@ function encode(reply: StreamReply, serialize: (reply: StreamReply) => Uint8Arra
   return [bytes]
 }
 
-/** Bypasses grpc-js, which would copy the bytes. The stream's first reply has already sent the headers. */
+/**
+ * Bypasses grpc-js, which would copy the bytes. The stream's first reply has already sent the headers.
+ *
+ * The bytes must be left to the garbage collector. node:http2 reports the write of a destroyed stream as successful,
+ * although its socket may still read them.
+ */
 function write(stream: ServerHttp2Stream, parts: readonly Uint8Array[], sent: () => void): void {
   if (!stream.writable || stream.closed) return
+  for (const { length } of parts) noteAllocated(length)
   stream.cork()
   for (const part of parts.slice(0, -1)) stream.write(part)
   stream.write(parts.at(-1), (error) => error || sent())
