@@ -41,7 +41,7 @@ async function fillSocket() {
   far.pause()
 
   const carrier = new Http2Carrier(stream, () => true, undefined)
-  carrier.start({ data: () => 0, ended() {}, closed() {}, drained() {} })
+  carrier.start({ data: () => 0, missingBytes: 0, ended() {}, closed() {}, drained() {} })
   while (!connectionOf(stream).isFull()) {
     const part = Buffer.alloc(2 ** 23, 1)
     seen.heldCount++
