@@ -10,7 +10,7 @@ import { Socket } from 'node:net'
 
 const CHECK_MS = 100
 /** This is longer than the keepalive gives a silent connection, so only a socket without a session should reach it. */
-const WAIT_MS_MAX = 30_000
+const STALL_MS_MAX = 30_000
 
 /** The native side of a socket. A session writes past the socket's own queue. */
 interface Handle {
@@ -31,22 +31,23 @@ export class PendingWrite {
 
   /** Runs the task once the kernel has taken all that the socket holds now, or the socket is closed. */
   afterwards(task: () => void): void {
-    if (this.#tasks.push(task) === 1) this.#check(this.#handle.bytesWritten ?? 0, 0)
+    if (this.#tasks.push(task) === 1) this.#check(this.#handle.bytesWritten ?? 0, 0, 0)
   }
 
+  /** A destroyed socket can write until it has closed its handle, which a node delays (server/departures.ts). */
   get #handle(): Handle {
-    return (this.#socket?.destroyed === false && Reflect.get(this.#socket, '_handle')) || {}
+    return (this.#socket && Reflect.get(this.#socket, '_handle')) ?? {}
   }
 
-  #check(endBytes: number, waitedMs: number): void {
+  #check(endBytes: number, formerSentBytes: number, formerStalledMs: number): void {
     const { bytesWritten = 0, writeQueueSize = 0 } = this.#handle
-    if (writeQueueSize > 0 && bytesWritten - writeQueueSize < endBytes) {
-      if (waitedMs < WAIT_MS_MAX) {
-        setTimeout(() => this.#check(endBytes, waitedMs + CHECK_MS), CHECK_MS).unref()
-        return
-      }
-      this.#socket?.destroy()
+    const sentBytes = bytesWritten - writeQueueSize
+    if (writeQueueSize === 0 || sentBytes >= endBytes) {
+      for (const task of this.#tasks.splice(0)) task()
+      return
     }
-    for (const task of this.#tasks.splice(0)) task()
+    const stalledMs = sentBytes > formerSentBytes ? 0 : formerStalledMs + CHECK_MS
+    if (stalledMs >= STALL_MS_MAX) this.#socket?.destroy()
+    setTimeout(() => this.#check(endBytes, sentBytes, stalledMs), CHECK_MS).unref()
   }
 }
