@@ -5,6 +5,7 @@ import { connect as connectHttp2, createServer as createHttp2Server } from 'node
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { Http2Carrier } from '../../../../src/adapters/grpc/http2-carrier.ts'
+import { PendingWrite } from '../../../../src/adapters/grpc/pending-write.ts'
 import { connectionOf } from '../../../../src/adapters/grpc/server/call-transfer.ts'
 
 const WINDOW_BYTES = 2 ** 28
@@ -71,24 +72,30 @@ it.for(['stream', 'session'])(
   },
 )
 
-it('the buffers are released after 30 s if the peer never reads', async () => {
+// This test calls the class itself, because a carrier needs it only where Node.js calls the write callbacks early.
+it('the socket is closed and the task runs after 30 s if the peer never reads', async () => {
   const { stream, far, seen, ended } = await fillSocket()
   const socket: Socket = stream.session.socket.valueOf()
+  const pendingWrite = new PendingWrite(stream)
+  const task = vi.fn()
   vi.useFakeTimers({ toFake: ['setTimeout'] })
   onTestFinished(() => void vi.useRealTimers())
   stream.session.destroy()
+  pendingWrite.afterwards(task)
   await turns()
   vi.advanceTimersByTime(29_000)
-  expect(seen.heldCount).toBeGreaterThan(0)
+  expect(socket.destroyed).toBe(false)
   // A node closes its sockets through a queue, and until then the socket can still write.
   const closing = vi.spyOn(socket, '_destroy').mockImplementation(() => {})
   vi.advanceTimersByTime(2000)
-  expect([socket.destroyed, seen.heldCount > 0]).toEqual([true, true])
+  expect(socket.destroyed).toBe(true)
+  expect(task).not.toHaveBeenCalled()
   closing.mockRestore()
   socket._destroy(null, () => {})
   vi.advanceTimersByTime(100)
-  expect(seen.heldCount).toBe(0)
+  expect(task).toHaveBeenCalledOnce()
   far.resume()
   await ended
   expect(seen.hasReusedBytes).toBe(false)
+  await expect.poll(() => seen.heldCount).toBe(0)
 })
