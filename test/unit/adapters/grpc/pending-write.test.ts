@@ -1,8 +1,8 @@
 /** Tests that a destroyed stream of node:http2 releases its buffers only when its socket has stopped reading them. */
 
 import { once } from 'node:events'
-import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2'
-import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
+import { connect as connectHttp2, createServer as createHttp2Server, type Http2Stream } from 'node:http2'
+import { type AddressInfo, connect, createServer, type Server, Socket } from 'node:net'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { Http2Carrier } from '../../../../src/adapters/grpc/http2-carrier.ts'
 import { PendingWrite } from '../../../../src/adapters/grpc/pending-write.ts'
@@ -98,4 +98,19 @@ it('the socket is closed and the task runs after 30 s if the peer never reads', 
   await ended
   expect(seen.hasReusedBytes).toBe(false)
   await expect.poll(() => seen.heldCount).toBe(0)
+})
+
+it('a socket that makes progress stays open for longer than 30 s', () => {
+  vi.useFakeTimers({ toFake: ['setTimeout'] })
+  onTestFinished(() => void vi.useRealTimers())
+  const handle = { bytesWritten: 5, writeQueueSize: 5 }
+  const socket = Object.assign(new Socket(), { _handle: handle, destroy: vi.fn() })
+  const task = vi.fn()
+  // The class reads nothing of the stream but its socket.
+  new PendingWrite({ session: { socket } } as unknown as Http2Stream).afterwards(task)
+  for (; handle.writeQueueSize > 0; handle.writeQueueSize--) vi.advanceTimersByTime(20_000)
+  expect(socket.destroy).not.toHaveBeenCalled()
+  expect(task).not.toHaveBeenCalled()
+  vi.advanceTimersByTime(100)
+  expect(task).toHaveBeenCalledOnce()
 })
