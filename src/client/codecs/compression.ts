@@ -7,7 +7,6 @@
 import { type ByteReader, varintBytes } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { word } from '../../kernel/hash.ts'
-import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 import { lz4 } from '../late-packages.ts'
 import { asBuffer } from './buffers.ts'
 
@@ -104,12 +103,6 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   if (raw.length !== rawBytes)
     throw new CacheError('SERIALIZATION', 'a compressed value does not have the length that it declares')
   return raw
-}
-
-/** Frees a result of `compress` or `decompress`. As garbage, such buffers make V8 collect the application's whole heap. */
-export function freeResult(bytes: Uint8Array): void {
-  // A runtime could take the bytes from a pool, which must stay intact.
-  if (bytes.buffer.byteLength - bytes.length < PREFIX_BYTES) freeBuffer(bytes.buffer)
 }
 
 /** Reads the uncompressed length with which a compressed value begins. @throws CacheError SERIALIZATION */

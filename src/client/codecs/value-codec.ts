@@ -13,10 +13,11 @@
 import { isDeepStrictEqual, types } from 'node:util'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { freeBytes } from '../../kernel/memory/free-buffer.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { asBuffer, copyToBuffer } from './buffers.ts'
-import { compress, decompress, freeResult, readRawBytes } from './compression.ts'
+import { compress, decompress, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
 import { KeyFetchNeeded } from './late-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
@@ -235,8 +236,8 @@ export class ValueCodec implements ByteRange {
       const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
       const rawCodec = codec & ~Codec.lz4
       const value = this.decodePlain(rawCodec, raw, 0, raw.length, true, format)
-      // Free the decompressed buffer only for these codecs. Values decoded by other codecs may still refer to `raw`.
-      if (rawCodec === Codec.msgpack || rawCodec === Codec.text || rawCodec === Codec.json) freeResult(raw)
+      // As garbage, such buffers make V8 collect the application's whole heap. Values of other codecs may refer to `raw`.
+      if (rawCodec === Codec.msgpack || rawCodec === Codec.text || rawCodec === Codec.json) freeBytes(raw)
       return value
     }
     // An encrypted value gets here only if it could not be decrypted. That must be an error, not a version mismatch.
@@ -347,7 +348,7 @@ export class ValueCodec implements ByteRange {
   }
 
   #replaceCompressed(next: Uint8Array | undefined): void {
-    if (this.#compressed !== undefined) freeResult(this.#compressed)
+    if (this.#compressed !== undefined) freeBytes(this.#compressed)
     this.#compressed = next
   }
 

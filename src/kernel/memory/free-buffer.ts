@@ -1,5 +1,8 @@
 /** Frees the memory of a buffer without waiting for the garbage collector. */
 
+/** A compressed value can begin a few bytes into its buffer. */
+const SLACK_BYTES = 4
+
 let closedPort: InstanceType<typeof MessageChannel>['port1'] | undefined
 
 /**
@@ -14,6 +17,11 @@ export function freeBuffer(
   } catch {
     return false
   }
+}
+
+/** Frees the buffer of `bytes`, unless it also holds other bytes, as the pool of Node.js does. */
+export function freeBytes(bytes: Uint8Array): void {
+  if (bytes.buffer.byteLength - bytes.length < SLACK_BYTES) freeBuffer(bytes.buffer)
 }
 
 /** Frees the buffer on any version of Node.js. Without `transfer`, it is sent to a closed port. */

@@ -33,7 +33,7 @@ import {
   readOptions,
   writeOptions,
 } from './request-options.ts'
-import { getAndDeleteReply, messageBytes, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
+import { messageBytes, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const BATCH_OPERATIONS_MAX = 10_000
 /** A batch runs this many operations at a time. Each takes about 4 kB of heap, for which a full node would evict. */
@@ -282,21 +282,28 @@ export class Gateway implements api.CacheService {
     const client = await this.#clients(request.region)
     this.#transfers?.requireShare('reply', call.signal)
     const value = await client.getAndDelete(request.key, writeOptions(request, call))
+    if (value === undefined) return { found: false }
     // The entry is gone, so its value must neither wait past the deadline nor be refused.
-    if (value !== undefined)
-      this.#transfers?.add('reply', call.signal, this.#addToReply(value, request.acceptLz4, call))
-    return getAndDeleteReply(value, request.acceptLz4, this.#valueBytesMax)
+    this.#transfers?.add('reply', call.signal, this.#addToReply(value, request.acceptLz4, call))
+    return { found: true, value: this.#valueMessage(value, request.acceptLz4, call) }
   }
 
   /**
    * Counts the value, and returns the bytes that the reply must still get from the budget. A large value has got most
    * of them before its download.
    */
-  #addToReply(value: RawValue, acceptLz4: boolean, { signal }: api.CallContext): number {
+  #addToReply(value: RawValue, acceptLz4: boolean, { signal, own }: api.CallContext): number {
+    own?.(value.bytes)
     const bytes = Math.min(messageBytes(value, acceptLz4), this.#valueBytesMax)
     this.#replyBytes += bytes
     if (this.#transfers === undefined || this.#replyBytes <= UNBUDGETED_BYTES_MAX) return 0
     return Math.max(0, Math.min(bytes, this.#replyBytes - this.#transfers.valueBytesOf('reply', signal)))
+  }
+
+  #valueMessage(value: RawValue, acceptLz4: boolean, { own }: api.CallContext): api.ValueMessage {
+    const message = valueMessage(value, acceptLz4, this.#valueBytesMax)
+    if (message.data !== value.bytes) own?.(message.data)
+    return message
   }
 
   async #entryMessage(
@@ -308,7 +315,7 @@ export class Gateway implements api.CacheService {
     if (missingBytes > 0)
       await this.#transfers?.take('reply', call.signal, missingBytes, entry.value.bytes.length)
     return {
-      value: valueMessage(entry.value, acceptLz4, this.#valueBytesMax),
+      value: this.#valueMessage(entry.value, acceptLz4, call),
       version: entry.version,
       createdAtMs: entry.createdAt,
       expiresAtMs: entry.expiresAt ?? 0,

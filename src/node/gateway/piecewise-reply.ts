@@ -4,9 +4,10 @@
  * (kernel/memory/reply-leases.ts), and is written in small copies. So a caller that pauses holds only one such piece.
  */
 
-import { freeResult, readRawBytes } from '../../client/codecs/compression.ts'
+import { readRawBytes } from '../../client/codecs/compression.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare } from '../../kernel/memory/connection-budget.ts'
+import { freeBytes } from '../../kernel/memory/free-buffer.ts'
 import type { Borrower } from '../../kernel/memory/reply-leases.ts'
 import {
   dataOf,
@@ -113,7 +114,7 @@ export class PiecewiseReply implements Borrower {
 
   #release(): void {
     this.#share.budget.leases.release(this)
-    if (this.#expandedBytes > 0 && this.#data?.length) freeResult(this.#data)
+    if (this.#expandedBytes > 0 && this.#data?.length) freeBytes(this.#data)
     this.#reader?.close()
     this.#data = undefined
     this.#reader = undefined

@@ -259,6 +259,8 @@ export interface CallContext {
   readonly timeoutMs: number | undefined
   /** Aborts when the caller cancels the call, and at the latest when the reply has been sent. */
   readonly signal: AbortSignal
+  /** Takes over bytes that only the reply uses, to free them once it is encoded or the call has failed. */
+  readonly own?: ((bytes: Uint8Array) => void) | undefined
 }
 
 /** The unary calls of the cache service. Each method rejects with a CacheError when it fails. */

@@ -3,6 +3,7 @@
  * other language would. Calls are made on every node, so that most calls go to a node that does not own the key.
  */
 
+import { randomBytes } from 'node:crypto'
 import {
   type Client,
   credentials,
@@ -14,6 +15,7 @@ import {
 import { loadSync } from '@grpc/proto-loader'
 import { protoPath as healthProto } from 'grpc-health-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { connect } from '../../../src/client/connect.ts'
 import { rejectionOf } from '../../support/clients/failures.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
@@ -198,6 +200,25 @@ describe('the unary gRPC API', () => {
     )
     expect([failure.code, trailer(failure)]).toEqual([3, 'VALUE_TOO_LARGE'])
   })
+
+  it.for([17_000, 40_000, 500_000, 1_500_000])(
+    'returns a value of %i bytes whole from every call, and again afterwards',
+    async (bytes) => {
+      await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+      const key = `whole:${bytes}`
+      // The client compresses the second value, so that the node has to decompress it.
+      for (const data of [randomBytes(bytes), Buffer.alloc(bytes, 'repeated')])
+        for (const stub of stubs) {
+          await cache.set(key, data)
+          const gets = await Promise.all([1, 2, 3].map(() => call(stub, 'Get', { key })))
+          const batch = await call(stub, 'Batch', { operations: [{ get: { key } }, { get: { key } }] })
+          const refused = await call(stub, 'Set', { key, value: text('new'), condition: { absent: true } })
+          const entries = [...gets, ...batch.results.map(({ get }: Reply) => get)].map(({ entry }) => entry)
+          const returned = [...entries, refused.current, await call(stub, 'GetAndDelete', { key })]
+          expect(returned.map(({ value }) => data.equals(value.data))).toEqual(Array(7).fill(true))
+        }
+    },
+  )
 
   it('maps errors to gRPC statuses, and sends the ringcache error code in a trailer', async () => {
     const [stub] = stubs as [Stub]

@@ -36,7 +36,10 @@ export function ordinaryServices(
       load: async () => {
         // Leave out Exchange, which `GrpcServer` serves itself.
         const { Exchange: _, ...definition } = (await protos()).cache
-        const methods = { ...cacheMethods(cache, ports), ...streamMethods(streams, definition, ports) }
+        const methods = {
+          ...cacheMethods(cache, definition, ports),
+          ...streamMethods(streams, definition, ports),
+        }
         return (server) => server.addService(definition, methods)
       },
     },

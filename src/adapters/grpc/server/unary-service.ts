@@ -26,6 +26,7 @@ import type {
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { transferCallerOf } from './call-transfer.ts'
 import { CODE_TRAILER, streamOf } from './http2-server.ts'
+import { ReplyBuffers, sendAndFree } from './reply-buffers.ts'
 import type { GrpcService } from './server.ts'
 
 /** The maximum number of concurrent unary calls. */
@@ -55,19 +56,33 @@ const CACHE_METHODS: readonly (keyof CacheService)[] = [
 ]
 
 type UnaryCall = ServerUnaryCall<object, object>
+/** Passes the reply to `end`, or rejects. */
+type Handler<Method> = (method: Method, call: UnaryCall, end: sendUnaryData<object>) => Promise<void>
 
 /** The unary methods of `ringcache.v1.Cache`. */
-export function cacheMethods(calls: CacheCalls<Identity>, ports: CallPorts): UntypedServiceImplementation {
-  const handle = async (method: keyof CacheService, call: UnaryCall): Promise<object> => {
-    const context = contextOf(call)
+export function cacheMethods(
+  calls: CacheCalls<Identity>,
+  service: ServiceDefinition,
+  ports: CallPorts,
+): UntypedServiceImplementation {
+  const encoders = new Map(Object.values(service).map((one) => [one.originalName, one.responseSerialize]))
+  const handle: Handler<keyof CacheService> = async (method, call, end) => {
+    const buffers = new ReplyBuffers()
+    const context = contextOf(call, buffers.own)
     // A request for a lock waits for other reasons than memory, and holds none.
     if (method !== 'acquireLock') ports.transfers?.setCaller(context.signal, transferCallerOf(streamOf(call)))
     const { identity, address } = await callerOf(call, 'client.called', ports)
-    const reply = await calls(method, call.request, context, identity)
-    if (method === 'batch')
-      for (const { error } of (reply as BatchReply).results)
-        if (error) ports.refused('a gRPC call', error, address)
-    return reply
+    try {
+      const reply = await calls(method, call.request, context, identity)
+      if (method === 'batch')
+        for (const { error } of (reply as BatchReply).results)
+          if (error) ports.refused('a gRPC call', error, address)
+      const message = buffers.isLarge ? encoders.get(method)?.(reply) : undefined
+      if (message === undefined) end(null, reply)
+      else sendAndFree(call, message, end)
+    } finally {
+      buffers.free()
+    }
   }
   // `acquireLock` gets its own concurrency limit, so that callers waiting for a lock cannot keep the holder from
   // releasing it.
@@ -86,10 +101,10 @@ export function adminService(
   const refused: ReportRefusal = (subject, refusal, address) => {
     if (refusal.code === 'OVERLOADED') ports.refused(subject, refusal, address)
   }
-  const methods = unaryMethods(ADMIN_METHODS, refused, async (method, call) => {
+  const methods = unaryMethods(ADMIN_METHODS, refused, async (method, call, end) => {
     const caller = await callerOf(call, 'admin.called', ports)
     const handler = service[method] as (request: object, caller: Caller) => Promise<object>
-    return handler.call(service, call.request, caller)
+    end(null, await handler.call(service, call.request, caller))
   })
   return (server) => server.addService(definition, methods)
 }
@@ -98,7 +113,7 @@ export function adminService(
 function unaryMethods<Method extends string>(
   names: readonly Method[],
   refused: ReportRefusal,
-  handle: (method: Method, call: UnaryCall) => Promise<object>,
+  handle: Handler<Method>,
   what = 'unary calls',
 ): UntypedServiceImplementation {
   let calls = 0
@@ -117,11 +132,8 @@ function unaryMethods<Method extends string>(
         return
       }
       calls++
-      handle(method, call).then(
-        (message) => {
-          calls--
-          reply(null, message)
-        },
+      handle(method, call, reply).then(
+        () => calls--,
         (error: unknown) => {
           calls--
           fail(call, reply, toCacheError(error))
@@ -132,7 +144,10 @@ function unaryMethods<Method extends string>(
   return Object.fromEntries(names.map((method) => [method, serve(method)]))
 }
 
-export function contextOf(call: UnaryCall | ServerWritableStream<object, object>): CallContext {
+export function contextOf(
+  call: UnaryCall | ServerWritableStream<object, object>,
+  own?: CallContext['own'],
+): CallContext {
   const controller = new AbortController()
   // Lift the limit on listeners, because each operation of a batch adds a listener to this signal.
   setMaxListeners(0, controller.signal)
@@ -144,7 +159,7 @@ export function contextOf(call: UnaryCall | ServerWritableStream<object, object>
   const deadline = call.getDeadline()
   const atMs = deadline instanceof Date ? deadline.getTime() : deadline
   const timeoutMs = Number.isFinite(atMs) ? Math.max(1, atMs - Date.now()) : undefined
-  return { timeoutMs, signal: controller.signal }
+  return { timeoutMs, signal: controller.signal, own }
 }
 
 export function statusOf(error: CacheError): { code: number; details: string; metadata: Metadata } {

@@ -5,9 +5,9 @@
 
 import { deserialize, serialize } from 'node:v8'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { freeResult } from '../../../../src/client/codecs/compression.ts'
 import { ValueCodec, type ValueCodecOptions } from '../../../../src/client/codecs/value-codec.ts'
 import { lz4 } from '../../../../src/client/late-packages.ts'
+import { freeBytes } from '../../../../src/kernel/memory/free-buffer.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
 
 const CAN_FREE = 'transfer' in ArrayBuffer.prototype
@@ -55,8 +55,8 @@ describe.each([2000, 70_000])('a compressed value of about %i bytes', (length) =
   })
 })
 
-it('`freeResult` does not free memory that is shared or cannot be detached', () => {
+it('`freeBytes` does not free memory that is shared or cannot be detached', () => {
   const views = [new Uint8Array(100).subarray(0, 50), new Uint8Array(new SharedArrayBuffer(50))]
-  for (const view of views) freeResult(view)
+  for (const view of views) freeBytes(view)
   expect(views.map(({ length }) => length)).toEqual([50, 50])
 })
