@@ -39,12 +39,15 @@ export function clusterPorts(
 ): Pick<ProxyPorts, 'connect' | 'createRegion' | 'passwords' | 'isMajorityMissing'> {
   const { nodes = [], embedded, auth, timeout = TIMEOUT_DEFAULT, connectTimeout = TIMEOUT_DEFAULT } = options
   const hashes = new DecodedHashes()
-  const open = (place: Parameters<typeof connectWith>[0]): Promise<CacheClient<Value>> =>
-    connectWith(
+  const open = async (place: Parameters<typeof connectWith>[0]): Promise<CacheClient<Value>> => {
+    const client = await connectWith<Value>(
       { ...CLIENT_OPTIONS, timeout, connectTimeout, ...place },
       {},
       (form) => new ProxyCodec(form, hashes),
     )
+    client.core.options.suspectsSeconds = false
+    return client
+  }
   // Validate the options now, so that invalid options fail at startup even if the proxy connects lazily.
   resolveSettings({ nodes, timeout, connectTimeout, ...(auth && { auth }) })
   if (embedded) {

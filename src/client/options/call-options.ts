@@ -67,6 +67,8 @@ const SECURITY_OPTION_NAMES: ReadonlySet<string> = new Set([
 
 /** Each client has one instance, so that its regions do not repeat a warning. */
 export class CallOptionsCheck {
+  /** False if the durations come from a protocol that names their unit, such as gRPC's `ttl_ms` or Redis's `PX`. */
+  suspectsSeconds = true
   #wasTtlSuspect = false
   readonly #warnings = new IgnoredArguments()
   /** The unknown members of each method that have been warned about, and need no further check. */
@@ -99,6 +101,7 @@ export class CallOptionsCheck {
    * because a remaining time that the application passes on has such a value now and then.
    */
   #warnOfSeconds(method: Method, options: BareDurations): void {
+    if (!this.suspectsSeconds) return
     const { ttl, blockFor } = options
     const isRepeated = this.#wasTtlSuspect
     if (ttl !== undefined) this.#wasTtlSuspect = USUAL_SECONDS.has(ttl)

@@ -3,6 +3,7 @@
 import type {
   CallOptions,
   IncrementOptions,
+  ReadOptions,
   SetOptions,
   WriteOptions,
 } from '../../client/options/client-options.ts'
@@ -46,9 +47,9 @@ export function writeOptions(
   return durability === undefined ? callOptions(call) : { ...callOptions(call), durability }
 }
 
-export function readOptions(name: api.ReadName): { readOptions?: ReadKind } {
+export function readOptions(name: api.ReadName): Pick<ReadOptions, 'read'> {
   const kind = READ_KINDS[name]
-  return kind === undefined ? {} : { readOptions: kind }
+  return kind === undefined ? {} : { read: kind }
 }
 
 export function conditionOf(condition: api.ConditionMessage | null): SetOptions['when'] {

@@ -30,6 +30,12 @@ it("the proxy's reference page lists every command", () => {
   expect([...ARITIES.keys()].filter((name) => !page.includes(`\`${name.toUpperCase()}\``))).toEqual([])
 })
 
+it('the proxy does not suspect that a number of milliseconds means seconds', async () => {
+  using emitWarning = vi.spyOn(process, 'emitWarning')
+  for (const key of ['a', 'b', 'c']) expect(await redis.send('SET', key, 1, 'PX', 600)).toBe('+OK')
+  expect(emitWarning).not.toHaveBeenCalled()
+})
+
 it.each([
   'POST / HTTP/1.1\r\nHost: a\r\n\r\n',
   'GET / HTTP/1.0\r\n\r\n',

@@ -3,14 +3,15 @@
  * basic calls are tested in unary.test.ts.
  */
 
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import { connect as connectHttp2 } from 'node:http2'
 import { join } from 'node:path'
 import { SignJWT } from 'jose'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { CacheClient } from '../../../src/client/cache-client.ts'
+import { CacheClient } from '../../../src/client/cache-client.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { decodeHandle, encodeHandle } from '../../../src/node/gateway/lock-calls.ts'
 import { THIS_BUILD } from '../../harness/launch.ts'
@@ -81,6 +82,13 @@ beforeAll(async () => {
   ;[a, b, c] = cluster.addresses.map((address) => new Stub(address, token)) as [Stub, Stub, Stub]
   cache = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token } })
 })
+// The client inside a node warns of each option that it does not know, which would be a field that has no effect.
+const emitWarning = vi.spyOn(process, 'emitWarning')
+afterEach(() => {
+  const texts = emitWarning.mock.calls.map(([text]) => text)
+  emitWarning.mockClear()
+  expect(texts).toEqual([])
+})
 afterAll(async () => {
   for (const stub of [a, b, c]) stub?.close()
   await cache?.close()
@@ -132,6 +140,24 @@ describe('gRPC calls on entries', () => {
     const takers = await Promise.all([a, b, c].map((stub) => stub.call('GetAndDelete', { key: 'ticket' })))
     expect(takers.filter(({ found }) => found).map(({ value }) => String(value.data))).toEqual([compressed])
   })
+
+  it.for(['primary', 'replica', 'nearest', 'majority', 'linearizable'])(
+    'Get and Has read in the mode %s if the request asks for it, also in a batch',
+    async (read) => {
+      const data = randomBytes(1_500_000)
+      await cache.set('mode', data, { durability: 'all' })
+      using getEntry = vi.spyOn(CacheClient.prototype, 'getEntry')
+      using has = vi.spyOn(CacheClient.prototype, 'has')
+      const request = { key: 'mode', read: `READ_${read.toUpperCase()}` }
+      for (const stub of [a, b, c]) {
+        expect(data.equals((await stub.call('Get', request)).entry.value.data)).toBe(true)
+        expect(await stub.call('Has', request)).toEqual({ found: true })
+        await stub.call('Batch', { operations: [{ get: request }, { has: request }] })
+      }
+      const modes = [...getEntry.mock.calls, ...has.mock.calls].map(([, options]) => options?.read)
+      expect(modes).toEqual(Array(12).fill(read))
+    },
+  )
 
   it('a batch supports touch, getAndDelete, deleteIf and rateLimit', async () => {
     const other = cache.region('other')
