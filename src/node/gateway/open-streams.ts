@@ -29,6 +29,7 @@ import type {
 import type { CallerGateways } from './caller-gateways.ts'
 import { Outbox } from './outbox.ts'
 import { callOptions } from './request-options.ts'
+import { SharedChanges } from './shared-changes.ts'
 import { FEEDS } from './stream-feeds.ts'
 
 /**
@@ -58,6 +59,7 @@ export class OpenStreams {
   readonly #controllers = new Set<AbortController>()
   /** The number of changes that all Watch streams have sent lately. Each check of a stream halves its part. */
   #recentChanges = 0
+  readonly #sharedChanges = new SharedChanges()
   #isStopped = false
 
   constructor(ports: OpenStreamsPorts) {
@@ -124,6 +126,7 @@ export class OpenStreams {
         await FEEDS[method](request, {
           client,
           outbox,
+          sharedChanges: this.#sharedChanges,
           options,
           ended,
           fail,

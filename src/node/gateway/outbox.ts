@@ -2,7 +2,7 @@
  * Queues the replies of one gRPC stream, and hands them to the connection one at a time. A reply is built only when it
  * is sent, because its value may be much larger once it is decompressed.
  *
- * Streams that send the same message at the same time share its encoded reply. The first of them holds its bytes in the
+ * Streams that send the same message or change at the same time share its reply. The first of them holds its bytes in the
  * budget, and the others need no room, so that a crowd of paused streams cannot keep the readers of their channel waiting.
  *
  * A reply that lacks room leaves in pieces meanwhile (piecewise-reply.ts). It keeps its place in the queue until the
@@ -53,6 +53,7 @@ interface Queued {
   readonly builtBytes: number
   readonly content: Content
   readonly isShared: boolean
+  readonly cursor: string | undefined
 }
 
 export class Outbox implements Holder {
@@ -121,8 +122,9 @@ export class Outbox implements Holder {
   /**
    * @param make must not throw
    * @param growthBytes how much larger the value becomes when `make` decompresses it
+   * @param cursor this stream's cursor, if it is all that sets the reply apart from the others with the same content
    */
-  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0): void {
+  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0, cursor?: string): void {
     if (this.#state === 'closed') return
     const isShared = typeof contentOrBytes !== 'number'
     const content = isShared ? contentOrBytes : { bytes: contentOrBytes, queueCount: 0 }
@@ -131,6 +133,7 @@ export class Outbox implements Holder {
       builtBytes: REPLY_OVERHEAD_BYTES + content.bytes + growthBytes,
       content,
       isShared,
+      cursor,
     })
     this.#count(content, 1)
     if (this.#state === 'idle') this.#sendNext()
@@ -191,14 +194,15 @@ export class Outbox implements Holder {
     }
   }
 
-  #sendWhole({ make, content, isShared }: Queued): void {
+  #sendWhole({ make, content, isShared, cursor }: Queued): void {
     this.#pieces?.stop()
     this.#pieces = undefined
     if (isShared) {
       content.sending ??= { reply: make(), parts: undefined, senders: new Set() }
       const { sending } = content
       sending.senders.add(this)
-      this.#send(sending.reply, this.#sendNext, sending)
+      if (cursor === undefined) this.#send(sending.reply, this.#sendNext, sending)
+      else this.#send({ ...sending.reply, cursor }, this.#sendNext)
     } else this.#send(make(), this.#sendNext)
   }
 

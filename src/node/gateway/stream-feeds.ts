@@ -16,6 +16,7 @@ import type { CallOptions } from '../../client/options/client-options.ts'
 import type { WatchOptions } from '../../client/options/methods.ts'
 import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watches/watch.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { ALLOWANCE_BYTES } from '../../kernel/memory/connection-budget.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Retry, retrying } from '../../kernel/timing/retrying.ts'
 import { within } from '../../kernel/timing/sleep.ts'
@@ -23,11 +24,13 @@ import type { ValueMessage } from '../../wire/services/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
 import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
 import type { Content, Outbox } from './outbox.ts'
+import type { SharedChanges } from './shared-changes.ts'
 import { messageBytes, valueMessage } from './value-message.ts'
 
 export interface FeedPorts {
   readonly client: CacheClient<RawValue>
   readonly outbox: Outbox
+  readonly sharedChanges: SharedChanges
   readonly options: CallOptions
   /** Resolves when `options.signal` is aborted. */
   readonly ended: Promise<void>
@@ -164,13 +167,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
     ;(changes as OpenWatch).onPermissionDenied = ports.fail
     let isPausing = false
     for await (const change of changes) {
-      const raw = valueOfChange(change)
-      const bytes = change.type === 'missed' ? 0 : change.key.length + (raw?.bytes.length ?? 0)
-      outbox.add(
-        (keepsLz4) => watchReply(change, keepsLz4 ?? request.acceptLz4, ports.valueBytesMax),
-        bytes + CHANGE_OVERHEAD_BYTES,
-        raw && growthBytes(raw, request.acceptLz4, ports.valueBytesMax),
-      )
+      queueChange(change, request.acceptLz4, ports)
       if (isPausing || !outbox.isFull) continue
       isPausing = true
       // Close the watch only after the changes already received are queued. A cursor in the middle of an atomic group
@@ -189,18 +186,27 @@ function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Prom
   return retrying(ports, RETRY, options.signal, () => ports.watch(name, { ...options, from }))
 }
 
-function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {
+function queueChange(change: Change<RawValue>, acceptLz4: boolean, ports: FeedPorts): void {
+  const { outbox, valueBytesMax } = ports
   const { cursor } = change
-  if (change.type === 'missed') return { gap: {}, cursor }
-  const typeAndKey = { type: CHANGE_TYPES[change.type], key: change.key }
-  const raw = valueOfChange(change)
-  if (raw === undefined) return { change: typeAndKey, cursor }
-  const value = tryValueMessage(raw, acceptLz4, valueBytesMax)
-  return value === undefined ? { gap: {}, cursor } : { change: { ...typeAndKey, value }, cursor }
-}
-
-function valueOfChange(change: Change<RawValue>): RawValue | undefined {
-  return change.type === 'set' ? change.value : undefined
+  if (change.type === 'missed') {
+    outbox.add(() => ({ gap: {}, cursor }), CHANGE_OVERHEAD_BYTES)
+    return
+  }
+  const { key } = change
+  const type = CHANGE_TYPES[change.type]
+  const own = change.type === 'set' ? change.value : undefined
+  const growth = own === undefined ? 0 : growthBytes(own, acceptLz4, valueBytesMax)
+  const shared =
+    own !== undefined && growth > ALLOWANCE_BYTES ? ports.sharedChanges.share(key, own) : undefined
+  // The reply must not refer to this watch's copy of a shared value, because the budget counts only one.
+  const raw = shared?.value ?? own
+  const make = (keepsLz4?: true): WatchReply => {
+    if (raw === undefined) return { change: { type, key }, cursor }
+    const value = tryValueMessage(raw, keepsLz4 ?? acceptLz4, valueBytesMax)
+    return value === undefined ? { gap: {}, cursor } : { change: { type, key, value }, cursor }
+  }
+  outbox.add(make, shared ?? key.length + (raw?.bytes.length ?? 0) + CHANGE_OVERHEAD_BYTES, growth, cursor)
 }
 
 /** Returns undefined for a value that cannot be converted, because one writer's bad value must not end the stream. */

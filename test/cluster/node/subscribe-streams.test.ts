@@ -4,6 +4,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { RegionCalls } from '../../../src/client/calls/region-calls.ts'
 import { SharedSubscription } from '../../../src/client/messages/shared-subscription.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
+import { SharedChanges } from '../../../src/node/gateway/shared-changes.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { Codec } from '../../../src/wire/operations.ts'
@@ -40,6 +41,7 @@ async function start() {
         watch: () => expect.unreachable(),
         scheduler: cluster.time,
         valueBytesMax: 100_000,
+        sharedChanges: new SharedChanges(),
         noteAllocated: (bytes) => allocated.push(bytes),
       },
     ).catch(({ code }) => code)

@@ -2,6 +2,7 @@ import { expect, it } from 'vitest'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
+import { SharedChanges } from '../../../src/node/gateway/shared-changes.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
@@ -15,6 +16,7 @@ function portsWith(watch: unknown): FeedPorts {
       () => {},
     ),
     options: {},
+    sharedChanges: new SharedChanges(),
     ended: Promise.resolve(),
     fail: () => {},
     scheduler: systemScheduler,
