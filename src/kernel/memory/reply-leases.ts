@@ -16,7 +16,7 @@ import type { Scheduler } from '../scheduler.ts'
 
 export const LENT_BYTES: number = 3 * 1024 * 1024
 /** Distant readers keep their leases for long, so the second queue may lend this share of a larger node's memory. */
-const LATER_SHARE = 1 / 64
+const LATER_SHARE = 1 / 24
 /** A connection that has room accepts a write within this many turns of the event loop. */
 const IDLE_TURNS_MAX = 3
 const TICK_MS = 10

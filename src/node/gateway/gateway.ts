@@ -283,8 +283,9 @@ export class Gateway implements api.CacheService {
     this.#transfers?.requireShare('reply', call.signal)
     const value = await client.getAndDelete(request.key, writeOptions(request, call))
     if (value === undefined) return { found: false }
+    const missingBytes = this.#addToReply(value, request.acceptLz4, call)
     // The entry is gone, so its value must neither wait past the deadline nor be refused.
-    this.#transfers?.add('reply', call.signal, this.#addToReply(value, request.acceptLz4, call))
+    this.#transfers?.add('reply', call.signal, missingBytes)
     return { found: true, value: this.#valueMessage(value, request.acceptLz4, call) }
   }
 

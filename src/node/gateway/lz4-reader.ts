@@ -10,6 +10,9 @@ import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 /** The window holds the bytes that a match can repeat, followed by the newest output. */
 export const WINDOW_BYTES: number = 80 * 1024
 
+/** Up to this length, a loop copies a match faster than a call of `copyWithin` does. */
+const WORDWISE_BYTES_MAX = 192
+
 /** Returns whether the block is undamaged, and has a content of exactly `rawBytes`. */
 export function isValidBlock(block: Uint8Array, rawBytes: number): boolean {
   const sequence = new Sequence(block)
@@ -25,6 +28,7 @@ export class Lz4Reader {
   readonly #block: Buffer
   readonly #sequence: Sequence
   readonly #window = Buffer.allocUnsafeSlow(WINDOW_BYTES)
+  readonly #words = new DataView(this.#window.buffer)
   #windowEnd = 0
 
   /** @param block must have passed `isValidBlock` */
@@ -62,9 +66,23 @@ export class Lz4Reader {
       sequence.literalBytes -= literalBytes
       at += literalBytes
       const matchBytes = Math.min(sequence.matchBytes, end - at)
-      repeat(this.#window, at, sequence.offset, matchBytes)
+      this.#repeat(at, sequence.offset, matchBytes)
       sequence.matchBytes -= matchBytes
       at += matchBytes
+    }
+  }
+
+  #repeat(start: number, offset: number, length: number): void {
+    const end = start + length
+    if (offset < 8 || length > WORDWISE_BYTES_MAX || end + 8 > WINDOW_BYTES) {
+      repeat(this.#window, start, offset, length)
+      return
+    }
+    // The last step can write past the match, where the next sequence overwrites it.
+    const words = this.#words
+    for (let at = start; at < end; at += 8) {
+      words.setInt32(at, words.getInt32(at - offset, true), true)
+      words.setInt32(at + 4, words.getInt32(at + 4 - offset, true), true)
     }
   }
 }

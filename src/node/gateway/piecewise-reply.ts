@@ -127,9 +127,9 @@ export class PiecewiseReply implements Borrower {
     const { head, tail, dataBytes } = this.#layout
     const start = this.#writtenBytes
     const end = Math.min(dataBytes, start + bytesMax)
-    const parts = [
-      this.#data === undefined && this.#usesReader ? this.#decompress(end - start) : this.#cut(start, end),
-    ]
+    const piece =
+      this.#data === undefined && this.#usesReader ? this.#decompress(end - start) : this.#cut(start, end)
+    const parts = [piece]
     this.#writtenBytes = end
     if (start === 0) parts.unshift(head)
     if (end === dataBytes) {
@@ -137,6 +137,8 @@ export class PiecewiseReply implements Borrower {
       this.#release()
     }
     this.#wire.write(parts, () => {
+      // A piece that has waited is in V8's old generation, where its garbage would cause full collections.
+      if (this.#expandedBytes > 0) freeBytes(piece)
       if (end === dataBytes) this.onSent()
       else if (this.isPartial && !this.#isStopped) {
         this.#share.budget.leases.noteProgress(this)

@@ -62,7 +62,7 @@ export interface ReplyFrame {
 export interface ReplyWire {
   /** @param expandedBytes if given, the frame is for the decompressed value, which has this length */
   frame(reply: StreamReply, expandedBytes?: number): ReplyFrame
-  /** Calls `sent` as `StreamContext.send` does. */
+  /** Calls `sent` as `StreamContext.send` does. From then on, the connection no longer reads the parts. */
   write(parts: readonly Uint8Array[], sent: () => void): void
   /** Ends the call at once, and drops the reply that waits for the client. */
   reset(): void

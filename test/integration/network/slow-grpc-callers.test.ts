@@ -96,21 +96,23 @@ it('watchers get their changes before the paused watchers that wait ahead of the
     for (const session of sessions) session.destroy()
   })
   const paused = await Promise.all(
-    sessions.map(async (session) => {
+    sessions.map(async (session, at) => {
       const headers = {
         ':method': 'POST',
         ':path': '/ringcache.v1.Cache/Watch',
         'content-type': 'application/grpc',
       }
       const stream = session.request(headers).on('error', () => {})
-      stream.end(requestFrame('Watch', { key: 'unread' }))
+      stream.end(requestFrame('Watch', { key: `unread:${at}` }))
       await once(stream, 'readable')
       return stream
     }),
   )
   const readers = await Promise.all(Array.from({ length: 300 }, () => good.open('Watch', { key: 'read' })))
   const value = Buffer.alloc(200_000, randomBytes(5000))
-  await cache.set('unread', value)
+  // The node cancels paused streams by their bytes, and so takes minutes for these even if the readers are slow.
+  const unread = Buffer.alloc(2_000_000, randomBytes(1000))
+  await cache.mset(sessions.map((_, at) => [`unread:${at}`, unread] as const))
   await cache.set('read', value)
   for (const reader of readers) {
     expect(value.equals((await reader.next()).change.value.data)).toBe(true)

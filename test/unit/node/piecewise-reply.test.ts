@@ -59,10 +59,15 @@ function fullNode() {
     const seen = { parts: [] as Uint8Array[], bytes: 0, isReset: false, isCancelled: false }
     function write(parts: readonly Uint8Array[], sent: () => void): void {
       for (const { length } of parts) seen.bytes += length
-      seen.parts.push(...parts)
+      const first = seen.parts.push(...parts) - parts.length
       if (seen.bytes > windowBytes) return
-      if (delayMs === 0) time.nextTurn(sent)
-      else time.after(delayMs, sent)
+      // A connection may read the parts until the moment at which it reports them as sent.
+      const take = (): void => {
+        for (const [at, part] of parts.entries()) seen.parts[first + at] = Buffer.from(part)
+        sent()
+      }
+      if (delayMs === 0) time.nextTurn(take)
+      else time.after(delayMs, take)
     }
     const share = budget.open(`stream:${budget.connectionCount}`)
     share.connection = connection

@@ -1,9 +1,14 @@
+import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
+import { compress } from '../../../src/client/codecs/compression.ts'
+import { RawValue } from '../../../src/client/codecs/raw-value.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { SharedChanges } from '../../../src/node/gateway/shared-changes.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
+import { Codec } from '../../../src/wire/operations.ts'
+import { dataOf, type StreamReply } from '../../../src/wire/services/cache-streams.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
 function portsWith(watch: unknown): FeedPorts {
@@ -50,4 +55,88 @@ it('a node resumes a paused watch from its cursor, and retries only after transi
 
 it('a watch fails without a retry if its first attempt fails', async () => {
   expect(await feed(['TIMEOUT'])).toEqual({ code: 'TIMEOUT', cursors: [undefined] })
+})
+
+const VALUE_BYTES = 100_000
+const rawOf = (fill: number) =>
+  new RawValue(Codec.bytes | Codec.lz4, compress(Buffer.alloc(VALUE_BYTES, fill)) as Uint8Array)
+
+/** Starts a watcher that reads its own copy of each change. Its connection takes a reply only at a call of `take`. */
+function watcherOf(
+  name: string,
+  sets: readonly { key: string; fill: number }[],
+  node: { budget: ReturnType<typeof budgetOf>; sharedChanges: SharedChanges },
+  acceptLz4 = false,
+) {
+  const changes = sets.map(({ key, fill }, at) => ({
+    type: 'set',
+    key,
+    value: rawOf(fill),
+    cursor: name + at,
+  }))
+  const replies: StreamReply[] = []
+  const waiting: (() => void)[] = []
+  const send = (reply: StreamReply, sent: () => void): void => {
+    if ('started' in reply) sent()
+    else waiting.push(() => replies.push(reply) && sent())
+  }
+  const fed = FEEDS.watch(
+    { region: '', pattern: '*', cursor: '', acceptLz4 },
+    {
+      ...portsWith(async () => changes),
+      outbox: new Outbox(send, node.budget.open(name), () => {}),
+      sharedChanges: node.sharedChanges,
+      options: { signal: AbortSignal.abort() },
+      valueBytesMax: VALUE_BYTES,
+    },
+  )
+  return { replies, fed, take: () => waiting.shift()?.() }
+}
+
+const newNode = () => ({ budget: budgetOf(), sharedChanges: new SharedChanges() })
+
+it('the watchers of a change share one decompressed value, which the budget counts once', async () => {
+  const node = newNode()
+  const watchers = Array.from({ length: 200 }, (_, at) => watcherOf(`${at}:`, [{ key: 'k', fill: 1 }], node))
+  await Promise.all(watchers.map(({ fed }) => fed))
+  for (const { take } of watchers) {
+    expect(Math.round(node.budget.heldBytes / VALUE_BYTES)).toBe(1)
+    take()
+  }
+  expect(new Set(watchers.flatMap(({ replies }) => replies.map(dataOf))).size).toBe(1)
+  expect([node.budget.heldBytes, node.budget.messageBytes]).toEqual([0, 0])
+})
+
+it('each watcher gets its own keys, values and cursors, whichever changes it shares', async () => {
+  const set = fc.record({ key: fc.constantFrom('a', 'b'), fill: fc.nat(2) })
+  const watcher = fc.record({ sets: fc.array(set, { maxLength: 4 }), acceptLz4: fc.boolean() })
+  const property = fc.asyncProperty(
+    fc.array(watcher, { maxLength: 5 }),
+    fc.array(fc.nat(4)),
+    async (all, order) => {
+      const node = newNode()
+      const watchers = all.map(({ sets, acceptLz4 }, at) => watcherOf(`${at}:`, sets, node, acceptLz4))
+      await new Promise(setImmediate)
+      for (const at of order) watchers[at]?.take()
+      for (const [at, { sets, acceptLz4 }] of all.entries()) {
+        for (const _ of sets) watchers[at]?.take()
+        const expected = sets.map(({ key, fill }, index) => {
+          const data = acceptLz4 ? rawOf(fill).bytes : Buffer.alloc(VALUE_BYTES, fill)
+          const value = { data, encoding: 'BYTES', lz4: acceptLz4 }
+          return { change: { type: 'CHANGE_SET', key, value }, cursor: `${at}:${index}` }
+        })
+        expect(watchers[at]?.replies).toEqual(expected)
+      }
+      expect([node.budget.heldBytes, node.budget.messageBytes]).toEqual([0, 0])
+    },
+  )
+  await fc.assert(property, { numRuns: 50 })
+})
+
+it('a node remembers only the latest changes for sharing', () => {
+  const changes = new SharedChanges()
+  const value = new RawValue(Codec.bytes, new Uint8Array(60_000))
+  const shared = Array.from({ length: 20 }, (_, at) => changes.share(`${at}`, value))
+  expect(changes.share('19', value)).toBe(shared[19])
+  expect(changes.share('0', value)).not.toBe(shared[0])
 })

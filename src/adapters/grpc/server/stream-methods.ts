@@ -98,14 +98,13 @@ function encode(reply: StreamReply, serialize: (reply: StreamReply) => Uint8Arra
 /**
  * Bypasses grpc-js, which would copy the bytes. The stream's first reply has already sent the headers.
  *
- * The bytes must be left to the garbage collector. node:http2 reports the write of a destroyed stream as successful,
- * although its socket may still read them.
+ * `sent` is not called if the stream has ended early, because its socket may still read the bytes (../pending-write.ts).
  */
 function write(stream: ServerHttp2Stream, parts: readonly Uint8Array[], sent: () => void): void {
   if (!stream.writable || stream.closed) return
   for (const { length } of parts) noteAllocated(length)
   stream.cork()
   for (const part of parts.slice(0, -1)) stream.write(part)
-  stream.write(parts.at(-1), (error) => error || sent())
+  stream.write(parts.at(-1), (error) => error || stream.destroyed || stream.closed || sent())
   stream.uncork()
 }
