@@ -101,10 +101,13 @@ it('watchers get their changes before the paused watchers that wait ahead of the
         ':method': 'POST',
         ':path': '/ringcache.v1.Cache/Watch',
         'content-type': 'application/grpc',
+        // Without a deadline, a watch has only the default timeout of 2 s to begin.
+        'grpc-timeout': '1H',
       }
       const stream = session.request(headers).on('error', () => {})
       stream.end(requestFrame('Watch', { key: `unread:${at}` }))
-      await once(stream, 'readable')
+      const [[response]] = await Promise.all([once(stream, 'response'), once(stream, 'readable')])
+      expect(response['grpc-message']).toBeUndefined()
       return stream
     }),
   )
