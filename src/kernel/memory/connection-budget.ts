@@ -103,14 +103,14 @@ export class ConnectionShare implements Sibling {
   update(): void {
     let bytes = 0
     for (const { heldBytes } of this.holders) bytes += heldBytes
-    if (bytes < this.bytes) this.#endWait()
+    if (bytes < this.bytes) this.noteProgress()
     this.budget.record(this, bytes)
   }
 
   /** Adds the time since the last check to its wait, or ends the wait if the peer owes it nothing. */
   countWait(isAwaitingPeer: boolean): void {
     if (!isAwaitingPeer) {
-      this.#endWait()
+      this.noteProgress()
       return
     }
     this.stalledMs = Math.max(0, this.stalledMs + CHECK_MS - takeExcusedMs(this))
@@ -123,7 +123,8 @@ export class ConnectionShare implements Sibling {
     return this.budget.admits(this)
   }
 
-  #endWait(): void {
+  /** Ends the wait for the peer. */
+  noteProgress(): void {
     this.stalledMs = 0
     this.pausedMs = 0
   }

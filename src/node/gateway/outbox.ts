@@ -11,13 +11,14 @@
 
 import type { CacheError } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
-import type {
-  ReplyWire,
-  SharedEncoding,
-  StreamContext,
-  StreamReply,
+import {
+  dataOf,
+  type ReplyWire,
+  type SharedEncoding,
+  type StreamContext,
+  type StreamReply,
 } from '../../wire/services/cache-streams.ts'
-import { type MakeReply, PiecewiseReply } from './piecewise-reply.ts'
+import { type MakeReply, PiecewiseReply, WRITE_BYTES_MAX } from './piecewise-reply.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
@@ -66,7 +67,7 @@ export class Outbox implements Holder {
   readonly #share: ConnectionShare
   readonly #queue: Queued[] = []
   #sending: Queued | undefined
-  /** The current reply, if it has had to wait for room. */
+  /** The current reply, if it is large or has had to wait for room. */
   #pieces: PiecewiseReply | undefined
   #bytes = 0
   /** The state is `held` until `start` is called: replies are queued, but not sent. */
@@ -186,7 +187,8 @@ export class Outbox implements Holder {
     if (next === undefined) this.#state = 'idle'
     else if (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow()) {
       this.#state = 'awaiting-room'
-      if (this.#pieces === undefined) this.#sendInPieces(next)
+      const expandedBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
+      if (this.#pieces === undefined) this.#beginPieces(next.make, expandedBytes)?.proceed()
     } else {
       this.#takeFromQueue(next, heldBytes)
       if (this.#pieces?.hasBegun) this.#pieces.sendRest()
@@ -197,27 +199,28 @@ export class Outbox implements Holder {
   #sendWhole({ make, content, isShared, cursor }: Queued): void {
     this.#pieces?.stop()
     this.#pieces = undefined
-    if (isShared) {
-      content.sending ??= { reply: make(), parts: undefined, senders: new Set() }
-      const { sending } = content
-      sending.senders.add(this)
-      if (cursor === undefined) this.#send(sending.reply, this.#sendNext, sending)
-      else this.#send({ ...sending.reply, cursor }, this.#sendNext)
-    } else this.#send(make(), this.#sendNext)
+    if (isShared) content.sending ??= { reply: make(), parts: undefined, senders: new Set() }
+    const { sending } = content
+    sending?.senders.add(this)
+    const shared = sending?.reply
+    const reply = shared && cursor !== undefined ? { ...shared, cursor } : (shared ?? make())
+    if (this.#wire !== undefined && dataOf(reply).length > WRITE_BYTES_MAX)
+      this.#beginPieces(() => reply, 0)?.sendRest()
+    else this.#send(reply, this.#sendNext, cursor === undefined ? sending : undefined)
   }
 
-  #sendInPieces(next: Queued): void {
-    if (this.#wire === undefined) return
-    const expandedBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
-    this.#pieces = new PiecewiseReply(this.#wire, this.#share, next.make, expandedBytes, () => {
+  #beginPieces(make: MakeReply, expandedBytes: number): PiecewiseReply | undefined {
+    if (this.#wire === undefined) return undefined
+    this.#pieces = new PiecewiseReply(this.#wire, this.#share, make, expandedBytes, () => {
       this.#pieces = undefined
-      if (this.#state === 'awaiting-room') {
+      const [sent] = this.#queue
+      if (this.#state === 'awaiting-room' && sent !== undefined) {
         this.#share.budget.stopWaiting(this.#share)
-        this.#takeFromQueue(next, 0)
+        this.#takeFromQueue(sent, 0)
       }
       this.#sendNext()
     })
-    this.#pieces.proceed()
+    return this.#pieces
   }
 
   #takeFromQueue(next: Queued, heldBytes: number): void {

@@ -1,5 +1,8 @@
 /**
- * Sends a reply of a gRPC stream that has no room in the budget for connections, so that it does not wait for paused
+ * Sends a reply of a gRPC stream in several writes. A large reply needs that, because only a finished write shows that
+ * the caller reads, and because TLS keeps an encrypted copy of each write.
+ *
+ * A reply that has no room in the budget for connections is sent this way too, so that it does not wait for paused
  * streams. A stored value is in memory anyway, and is written as it is. A compressed value is decompressed during a lease
  * (kernel/memory/reply-leases.ts), and is written in small copies. So a caller that pauses holds only one such piece.
  */
@@ -23,6 +26,9 @@ import { isValidBlock, Lz4Reader, WINDOW_BYTES } from './lz4-reader.ts'
  */
 const WHOLE_BYTES_MAX = 512 * 1024
 
+/** The most that one write takes of a value that is in memory. */
+export const WRITE_BYTES_MAX: number = 64 * 1024
+
 /** Builds a reply. With `keepsLz4`, its value stays compressed whatever the caller accepts. */
 export type MakeReply = (keepsLz4?: true) => StreamReply
 
@@ -37,13 +43,15 @@ export class PiecewiseReply implements Borrower {
   readonly #wire: ReplyWire
   readonly #share: ConnectionShare
   readonly #make: MakeReply
-  readonly #expandedBytes: number
+  #expandedBytes: number
   #layout: Layout | undefined
   /** The pieces come from the whole data or from a reader. */
   #data: Uint8Array | undefined
   #reader: Lz4Reader | undefined
   /** How much of the value's data has been written. The frame leaves with the first and the last piece. */
   #writtenBytes = 0
+  #hasRoom = false
+  #isWriting = false
   #isStopped = false
 
   /** @param expandedBytes the size of the reply if its value must be decompressed, and otherwise 0 */
@@ -83,13 +91,17 @@ export class PiecewiseReply implements Borrower {
     const isCompressed = this.#expandedBytes > 0
     if (isCompressed && (this.#data ?? this.#reader) === undefined) this.#share.budget.leases.ask(this)
     // TLS may keep an encrypted copy of what a full connection cannot take.
-    else if (isCompressed || this.#share.connection?.isFull()) this.#write(ALLOWANCE_BYTES)
-    else this.#write(Number.POSITIVE_INFINITY)
+    else if (isCompressed || (!this.#hasRoom && this.#share.connection?.isFull()))
+      this.#write(ALLOWANCE_BYTES)
+    else this.#write(WRITE_BYTES_MAX)
   }
 
-  /** Writes all that is left. The stream must have room for the whole reply. */
+  /** Sends the rest without a lease. The stream must have room for the whole reply. */
   sendRest(): void {
-    if (this.isPartial) this.#write(Number.POSITIVE_INFINITY)
+    this.#release()
+    this.#expandedBytes = 0
+    this.#hasRoom = true
+    if (!this.#isWriting) this.proceed()
   }
 
   /** Sends no further piece. */
@@ -136,11 +148,15 @@ export class PiecewiseReply implements Borrower {
       parts.push(tail)
       this.#release()
     }
+    const isCopy = this.#expandedBytes > 0
+    this.#isWriting = true
     this.#wire.write(parts, () => {
+      this.#isWriting = false
       // A piece that has waited is in V8's old generation, where its garbage would cause full collections.
-      if (this.#expandedBytes > 0) freeBytes(piece)
+      if (isCopy) freeBytes(piece)
       if (end === dataBytes) this.onSent()
       else if (this.isPartial && !this.#isStopped) {
+        this.#share.noteProgress()
         this.#share.budget.leases.noteProgress(this)
         this.proceed()
       }

@@ -55,10 +55,15 @@ function fullNode() {
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
 
   /** Opens a stream whose caller takes `windowBytes`, with `delayMs` for each write, and then pauses. */
-  function open(windowBytes = Number.POSITIVE_INFINITY, delayMs = 1, connection?: Http2Connection) {
+  function open(
+    windowBytes = Number.POSITIVE_INFINITY,
+    delayMs: number | ((bytes: number) => number) = 1,
+    connection?: Http2Connection,
+  ) {
     const seen = { parts: [] as Uint8Array[], bytes: 0, isReset: false, isCancelled: false }
     function write(parts: readonly Uint8Array[], sent: () => void): void {
-      for (const { length } of parts) seen.bytes += length
+      const bytes = parts.reduce((sum, { length }) => sum + length, 0)
+      seen.bytes += bytes
       const first = seen.parts.push(...parts) - parts.length
       if (seen.bytes > windowBytes) return
       // A connection may read the parts until the moment at which it reports them as sent.
@@ -67,7 +72,7 @@ function fullNode() {
         sent()
       }
       if (delayMs === 0) time.nextTurn(take)
-      else time.after(delayMs, take)
+      else time.after(typeof delayMs === 'number' ? delayMs : delayMs(bytes), take)
     }
     const share = budget.open(`stream:${budget.connectionCount}`)
     share.connection = connection
@@ -283,21 +288,31 @@ it.for(SIZES)(
   },
 )
 
-it.for([0, 50])(
-  'written bytes stay intact after their write has ended, beside %i paused streams',
-  async (pausedCount) => {
-    const { time, budget, open, pause } = fullNode()
-    pause(pausedCount)
-    for (const bytes of SIZES) {
-      const { outbox, seen } = open()
-      outbox.add(...compressed(bytes, 'xyz'))
-      await time.advance(100)
-      // The socket of a destroyed stream reads them as late as this.
-      expect(Buffer.concat(seen.parts).equals(Buffer.concat(partsOf(replyWith(bytes, 'xyz'))))).toBe(true)
-    }
+it.for([100_000, 300_000, 740_000])(
+  'readers of %i bytes a second are not cancelled in the middle of a large reply',
+  async (rate) => {
+    const { time, budget, open } = fullNode()
+    const readers = Array.from({ length: 12 }, () => open(undefined, (bytes) => (1000 * bytes) / rate))
+    for (const { outbox } of readers) outbox.add(...compressed(2_000_000, 'xyz'))
+    await time.advance(25_000)
+    const whole = Buffer.concat(partsOf(replyWith(2_000_000, 'xyz')))
+    expect(
+      readers.filter(({ seen }) => seen.isCancelled || !whole.equals(Buffer.concat(seen.parts))).length,
+    ).toBe(0)
     budget.close()
   },
 )
+
+it('a stream has only a small part of a large shared reply in its connection, which may copy it', async () => {
+  const { time, budget, open } = fullNode()
+  const reply = replyWith(2_000_000, 'x')
+  const content: Content = { bytes: 2_000_000, queueCount: 0 }
+  const streams = Array.from({ length: 20 }, () => open(100_000))
+  for (const { outbox } of streams) outbox.add(() => reply, content)
+  await time.advance(100)
+  expect(Math.max(...streams.map(({ seen }) => seen.bytes))).toBeLessThan(100_000 + 64 * 1024)
+  budget.close()
+})
 
 it.for([100_000, 500_000, 600_000])(
   '40 distant readers of %i bytes all proceed at the same time',
