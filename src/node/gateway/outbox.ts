@@ -11,6 +11,7 @@
 
 import type { CacheError } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
+import { freeBytes } from '../../kernel/memory/free-buffer.ts'
 import {
   dataOf,
   type ReplyWire,
@@ -46,6 +47,8 @@ export interface Content {
 interface SharedReply extends SharedEncoding {
   readonly reply: StreamReply
   readonly senders: Set<Outbox>
+  /** Whether the last sender frees the value. It must be a decompressed copy that no ended stream may still write. */
+  mayFree: boolean
 }
 
 interface Queued {
@@ -187,8 +190,7 @@ export class Outbox implements Holder {
     if (next === undefined) this.#state = 'idle'
     else if (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow()) {
       this.#state = 'awaiting-room'
-      const expandedBytes = next.builtBytes > storedBytes(next) ? next.builtBytes : 0
-      if (this.#pieces === undefined) this.#beginPieces(next.make, expandedBytes)?.proceed()
+      if (this.#pieces === undefined) this.#beginPieces(next.make, expandedBytes(next))?.proceed()
     } else {
       this.#takeFromQueue(next, heldBytes)
       if (this.#pieces?.hasBegun) this.#pieces.sendRest()
@@ -196,10 +198,13 @@ export class Outbox implements Holder {
     }
   }
 
-  #sendWhole({ make, content, isShared, cursor }: Queued): void {
+  #sendWhole(next: Queued): void {
+    const { make, content, isShared, cursor } = next
     this.#pieces?.stop()
     this.#pieces = undefined
-    if (isShared) content.sending ??= { reply: make(), parts: undefined, senders: new Set() }
+    const mayFree = expandedBytes(next) > WRITE_BYTES_MAX
+    if (isShared || mayFree)
+      content.sending ??= { reply: make(), parts: undefined, senders: new Set(), mayFree }
     const { sending } = content
     sending?.senders.add(this)
     const shared = sending?.reply
@@ -209,9 +214,10 @@ export class Outbox implements Holder {
     else this.#send(reply, this.#sendNext, cursor === undefined ? sending : undefined)
   }
 
-  #beginPieces(make: MakeReply, expandedBytes: number): PiecewiseReply | undefined {
+  /** @param bytes the `expandedBytes` of the reply */
+  #beginPieces(make: MakeReply, bytes: number): PiecewiseReply | undefined {
     if (this.#wire === undefined) return undefined
-    this.#pieces = new PiecewiseReply(this.#wire, this.#share, make, expandedBytes, () => {
+    this.#pieces = new PiecewiseReply(this.#wire, this.#share, make, bytes, () => {
       this.#pieces = undefined
       const [sent] = this.#queue
       if (this.#state === 'awaiting-room' && sent !== undefined) {
@@ -243,12 +249,16 @@ export class Outbox implements Holder {
     const sent = this.#sending
     this.#sending = undefined
     this.#hold(0)
-    const senders = sent?.content.sending?.senders
-    if (sent === undefined || senders === undefined) return
-    senders.delete(this)
-    const [heir] = senders
-    if (heir === undefined) sent.content.sending = undefined
-    else heir.#hold(sent.builtBytes)
+    const sending = sent?.content.sending
+    if (sent === undefined || !sending?.senders.delete(this)) return
+    if (this.#state === 'closed') sending.mayFree = false
+    const [heir] = sending.senders
+    if (heir !== undefined) heir.#hold(sent.builtBytes)
+    else {
+      sent.content.sending = undefined
+      // The reply for a damaged value is a gap, which has no data of its own.
+      if (sending.mayFree && !('gap' in sending.reply)) freeBytes(dataOf(sending.reply))
+    }
   }
 
   /** Counts a reply that enters the queue, or one that leaves it. */
@@ -270,4 +280,9 @@ export class Outbox implements Holder {
 
 function storedBytes(queued: Queued | undefined): number {
   return queued === undefined ? 0 : REPLY_OVERHEAD_BYTES + queued.content.bytes
+}
+
+/** Returns the size of the reply if its value must be decompressed, and otherwise 0. */
+function expandedBytes(queued: Queued): number {
+  return queued.builtBytes > storedBytes(queued) ? queued.builtBytes : 0
 }

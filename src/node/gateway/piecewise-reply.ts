@@ -43,7 +43,7 @@ export class PiecewiseReply implements Borrower {
   readonly #wire: ReplyWire
   readonly #share: ConnectionShare
   readonly #make: MakeReply
-  #expandedBytes: number
+  readonly #expandedBytes: number
   #layout: Layout | undefined
   /** The pieces come from the whole data or from a reader. */
   #data: Uint8Array | undefined
@@ -89,17 +89,16 @@ export class PiecewiseReply implements Borrower {
   /** Sends the next piece, and after it the others. */
   proceed(): void {
     const isCompressed = this.#expandedBytes > 0
-    if (isCompressed && (this.#data ?? this.#reader) === undefined) this.#share.budget.leases.ask(this)
+    if (this.#hasRoom) this.#write(WRITE_BYTES_MAX)
+    else if (isCompressed && (this.#data ?? this.#reader) === undefined) this.#share.budget.leases.ask(this)
     // TLS may keep an encrypted copy of what a full connection cannot take.
-    else if (isCompressed || (!this.#hasRoom && this.#share.connection?.isFull()))
-      this.#write(ALLOWANCE_BYTES)
+    else if (isCompressed || this.#share.connection?.isFull()) this.#write(ALLOWANCE_BYTES)
     else this.#write(WRITE_BYTES_MAX)
   }
 
   /** Sends the rest without a lease. The stream must have room for the whole reply. */
   sendRest(): void {
-    this.#release()
-    this.#expandedBytes = 0
+    this.#share.budget.leases.release(this)
     this.#hasRoom = true
     if (!this.#isWriting) this.proceed()
   }
@@ -148,12 +147,11 @@ export class PiecewiseReply implements Borrower {
       parts.push(tail)
       this.#release()
     }
-    const isCopy = this.#expandedBytes > 0
     this.#isWriting = true
     this.#wire.write(parts, () => {
       this.#isWriting = false
       // A piece that has waited is in V8's old generation, where its garbage would cause full collections.
-      if (isCopy) freeBytes(piece)
+      if (this.#expandedBytes > 0) freeBytes(piece)
       if (end === dataBytes) this.onSent()
       else if (this.isPartial && !this.#isStopped) {
         this.#share.noteProgress()

@@ -303,6 +303,37 @@ it.for([100_000, 300_000, 740_000])(
   },
 )
 
+it.for([false, true])(
+  'a shared value stays until its last reader has it (one stream ends early: %s)',
+  async (endsEarly) => {
+    const { time, budget, open } = fullNode()
+    const [make, bytes, growthBytes] = compressed(500_000, 'xyz')
+    const made = vi.fn(make)
+    const content: Content = { bytes, queueCount: 0 }
+    const streams = [30, 1, 10].map((delayMs) => open(undefined, delayMs))
+    for (const { outbox } of streams) outbox.add(made, content, growthBytes)
+    if (endsEarly) streams[0]?.outbox.close()
+    await time.advance(1000)
+    const whole = Buffer.concat(partsOf(replyWith(500_000, 'xyz')))
+    expect(streams.filter(({ seen }) => !whole.equals(Buffer.concat(seen.parts))).length).toBe(0)
+    const isFreed = !endsEarly && 'transfer' in ArrayBuffer.prototype
+    expect(made.mock.results.map(({ value }) => dataOf(value).length)).toEqual([isFreed ? 0 : 500_000])
+    budget.close()
+  },
+)
+
+it('the gap for a damaged value does not harm the next gap', async () => {
+  const { time, budget, open, pause } = fullNode()
+  const { outbox, seen } = open()
+  for (const pausedCount of [0, 50]) {
+    pause(pausedCount)
+    outbox.add(() => ({ gap: {} }), 1000, 200_000)
+    await time.advance(10)
+  }
+  expect(Buffer.concat(seen.parts)).toEqual(Buffer.concat([...partsOf({ gap: {} }), ...partsOf({ gap: {} })]))
+  budget.close()
+})
+
 it('a stream has only a small part of a large shared reply in its connection, which may copy it', async () => {
   const { time, budget, open } = fullNode()
   const reply = replyWith(2_000_000, 'x')

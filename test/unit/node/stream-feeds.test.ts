@@ -75,10 +75,16 @@ function watcherOf(
     cursor: name + at,
   }))
   const replies: StreamReply[] = []
+  const buffers: Uint8Array[] = []
   const waiting: (() => void)[] = []
   const send = (reply: StreamReply, sent: () => void): void => {
     if ('started' in reply) sent()
-    else waiting.push(() => replies.push(reply) && sent())
+    else
+      waiting.push(() => {
+        buffers.push(dataOf(reply))
+        replies.push(structuredClone(reply))
+        sent()
+      })
   }
   const fed = FEEDS.watch(
     { region: '', pattern: '*', cursor: '', acceptLz4 },
@@ -90,7 +96,7 @@ function watcherOf(
       valueBytesMax: VALUE_BYTES,
     },
   )
-  return { replies, fed, take: () => waiting.shift()?.() }
+  return { replies, buffers, fed, take: () => waiting.shift()?.() }
 }
 
 const newNode = () => ({ budget: budgetOf(), sharedChanges: new SharedChanges() })
@@ -103,7 +109,7 @@ it('the watchers of a change share one decompressed value, which the budget coun
     expect(Math.round(node.budget.heldBytes / VALUE_BYTES)).toBe(1)
     take()
   }
-  expect(new Set(watchers.flatMap(({ replies }) => replies.map(dataOf))).size).toBe(1)
+  expect(new Set(watchers.flatMap(({ buffers }) => buffers)).size).toBe(1)
   expect([node.budget.heldBytes, node.budget.messageBytes]).toEqual([0, 0])
 })
 
@@ -121,7 +127,7 @@ it('each watcher gets its own keys, values and cursors, whichever changes it sha
       for (const [at, { sets, acceptLz4 }] of all.entries()) {
         for (const _ of sets) watchers[at]?.take()
         const expected = sets.map(({ key, fill }, index) => {
-          const data = acceptLz4 ? rawOf(fill).bytes : Buffer.alloc(VALUE_BYTES, fill)
+          const data = new Uint8Array(acceptLz4 ? rawOf(fill).bytes : Buffer.alloc(VALUE_BYTES, fill))
           const value = { data, encoding: 'BYTES', lz4: acceptLz4 }
           return { change: { type: 'CHANGE_SET', key, value }, cursor: `${at}:${index}` }
         })
