@@ -45,9 +45,9 @@ export function connectionOf(stream: ServerHttp2Stream): Http2Connection {
   }
 }
 
-/** Ends the call at once, and drops its unsent reply. A gRPC client reports this as RESOURCE_EXHAUSTED. */
-export function reset(stream: ServerHttp2Stream): void {
+/** Ends the call at once, and drops its unsent reply. A gRPC client reports the default code as RESOURCE_EXHAUSTED. */
+export function reset(stream: ServerHttp2Stream, code: number = constants.NGHTTP2_ENHANCE_YOUR_CALM): void {
   // `close` only sets the error code here, because it would wait until the caller has read the reply.
-  stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM)
+  stream.close(code)
   stream.destroy()
 }

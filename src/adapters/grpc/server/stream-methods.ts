@@ -3,7 +3,7 @@
  * unary-service.ts.
  */
 
-import type { ServerHttp2Stream } from 'node:http2'
+import { constants, type ServerHttp2Stream } from 'node:http2'
 import type { ServerWritableStream, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Caller } from '../../../security/audited-admin.ts'
@@ -63,7 +63,8 @@ export function streamMethods(
         frame: (reply, expandedBytes) => frameOf(reply, responseSerialize, expandedBytes),
         write: (parts, sent) => write(stream, parts, sent),
         connection: connectionOf(stream),
-        reset: () => reset(stream),
+        // A call whose deadline has passed must not look like one for which the node lacks memory.
+        reset: () => reset(stream, call.cancelled ? constants.NGHTTP2_CANCEL : undefined),
       }
       await streams(method, call.request, context, await callerOf(call, 'client.called', ports))
     } finally {

@@ -9,7 +9,7 @@ import { streamMethods } from '../../../../src/adapters/grpc/server/stream-metho
 import type { StreamContext } from '../../../../src/wire/services/cache-streams.ts'
 import { type Reply, requestFrame } from '../../../support/protocol/grpc-stub.ts'
 
-async function openStream() {
+async function openStream(headers = {}) {
   const contexts: StreamContext[] = []
   const streams = async (_method: string, _request: object, context: StreamContext): Promise<void> => {
     context.send({ started: {} }, () => contexts.push(context))
@@ -26,7 +26,7 @@ async function openStream() {
   const session = connectHttp2(`http://127.0.0.1:${port}`).on('error', () => {})
   onTestFinished(() => session.destroy())
   const stream = session
-    .request({ ':method': 'POST', ':path': Subscribe.path, 'content-type': 'application/grpc' })
+    .request({ ':method': 'POST', ':path': Subscribe.path, 'content-type': 'application/grpc', ...headers })
     .on('error', () => {})
     .end(requestFrame('Subscribe', { channel: 'c' }))
   await expect.poll(() => contexts.length).toBe(1)
@@ -52,4 +52,14 @@ it.for(['caller', 'node'])('a write is not reported as sent if the %s ends the s
   await ended
   for (let turn = 0; turn < 5; turn++) await new Promise(setImmediate)
   expect(sent).not.toHaveBeenCalled()
+})
+
+it('a stream whose deadline has passed is reset as cancelled, and not for lack of memory', async () => {
+  using timers = vi.spyOn(globalThis, 'setTimeout')
+  const { stream, context } = await openStream({ 'grpc-timeout': '1H' })
+  context.signal.addEventListener('abort', () => context.reset())
+  const [passDeadline] = timers.mock.calls.find(([, ms]) => ms === 3_600_000) ?? []
+  passDeadline?.()
+  await once(stream.resume(), 'close')
+  expect(stream.rstCode).toBe(constants.NGHTTP2_CANCEL)
 })
