@@ -51,13 +51,17 @@ interface SharedReply extends SharedEncoding {
   mayFree: boolean
 }
 
+interface Position {
+  readonly cursor: string
+}
+
 interface Queued {
   readonly make: MakeReply
   /** The size of the reply once it is built. */
   readonly builtBytes: number
   readonly content: Content
   readonly isShared: boolean
-  readonly cursor: string | undefined
+  readonly position: Position | undefined
 }
 
 export class Outbox implements Holder {
@@ -126,9 +130,9 @@ export class Outbox implements Holder {
   /**
    * @param make must not throw
    * @param growthBytes how much larger the value becomes when `make` decompresses it
-   * @param cursor this stream's cursor, if it is all that sets the reply apart from the others with the same content
+   * @param position has this stream's cursor, if that is all that sets the reply apart from the others with the same content
    */
-  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0, cursor?: string): void {
+  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0, position?: Position): void {
     if (this.#state === 'closed') return
     const isShared = typeof contentOrBytes !== 'number'
     const content = isShared ? contentOrBytes : { bytes: contentOrBytes, queueCount: 0 }
@@ -137,7 +141,7 @@ export class Outbox implements Holder {
       builtBytes: REPLY_OVERHEAD_BYTES + content.bytes + growthBytes,
       content,
       isShared,
-      cursor,
+      position,
     })
     this.#count(content, 1)
     if (this.#state === 'idle') this.#sendNext()
@@ -199,7 +203,7 @@ export class Outbox implements Holder {
   }
 
   #sendWhole(next: Queued): void {
-    const { make, content, isShared, cursor } = next
+    const { make, content, isShared, position } = next
     this.#pieces?.stop()
     this.#pieces = undefined
     const mayFree = expandedBytes(next) > WRITE_BYTES_MAX
@@ -208,10 +212,10 @@ export class Outbox implements Holder {
     const { sending } = content
     sending?.senders.add(this)
     const shared = sending?.reply
-    const reply = shared && cursor !== undefined ? { ...shared, cursor } : (shared ?? make())
+    const reply = shared && position ? { ...shared, cursor: position.cursor } : (shared ?? make())
     if (this.#wire !== undefined && dataOf(reply).length > WRITE_BYTES_MAX)
       this.#beginPieces(() => reply, 0)?.sendRest()
-    else this.#send(reply, this.#sendNext, cursor === undefined ? sending : undefined)
+    else this.#send(reply, this.#sendNext, position === undefined ? sending : undefined)
   }
 
   /** @param bytes the `expandedBytes` of the reply */

@@ -24,6 +24,7 @@ import type { ValueMessage } from '../../wire/services/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
 import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
 import type { Content, Outbox } from './outbox.ts'
+import type { MakeReply } from './piecewise-reply.ts'
 import type { SharedChanges } from './shared-changes.ts'
 import { messageBytes, valueMessage } from './value-message.ts'
 
@@ -186,27 +187,32 @@ function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Prom
   return retrying(ports, RETRY, options.signal, () => ports.watch(name, { ...options, from }))
 }
 
+/** Leaves the cursor unread until the reply is sent, because it is encoded on demand, and has a position for each partition. */
 function queueChange(change: Change<RawValue>, acceptLz4: boolean, ports: FeedPorts): void {
   const { outbox, valueBytesMax } = ports
-  const { cursor } = change
-  if (change.type === 'missed') {
-    outbox.add(() => ({ gap: {}, cursor }), CHANGE_OVERHEAD_BYTES)
+  const make: MakeReply = (keepsLz4) => watchReply(change, keepsLz4 ?? acceptLz4, valueBytesMax)
+  const keyBytes = CHANGE_OVERHEAD_BYTES + (change.type === 'missed' ? 0 : change.key.length)
+  if (change.type !== 'set') {
+    outbox.add(make, keyBytes)
     return
   }
-  const { key } = change
-  const type = CHANGE_TYPES[change.type]
-  const own = change.type === 'set' ? change.value : undefined
-  const growth = own === undefined ? 0 : growthBytes(own, acceptLz4, valueBytesMax)
-  const shared =
-    own !== undefined && growth > ALLOWANCE_BYTES ? ports.sharedChanges.share(key, own) : undefined
-  // The reply must not refer to this watch's copy of a shared value, because the budget counts only one.
-  const raw = shared?.value ?? own
-  const make = (keepsLz4?: true): WatchReply => {
-    if (raw === undefined) return { change: { type, key }, cursor }
-    const value = tryValueMessage(raw, keepsLz4 ?? acceptLz4, valueBytesMax)
-    return value === undefined ? { gap: {}, cursor } : { change: { type, key, value }, cursor }
+  const growth = growthBytes(change.value, acceptLz4, valueBytesMax)
+  if (growth <= ALLOWANCE_BYTES) {
+    outbox.add(make, keyBytes + change.value.bytes.length, growth)
+    return
   }
-  outbox.add(make, shared ?? key.length + (raw?.bytes.length ?? 0) + CHANGE_OVERHEAD_BYTES, growth, cursor)
+  const shared = ports.sharedChanges.share(change.key, change.value)
+  // Drop this watch's copy of the value, because the budget counts only one.
+  outbox.add(make, shared, growth, Object.assign(change, { value: shared.value }))
+}
+
+function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {
+  const { cursor } = change
+  if (change.type === 'missed') return { gap: {}, cursor }
+  const typeAndKey = { type: CHANGE_TYPES[change.type], key: change.key }
+  if (change.type !== 'set') return { change: typeAndKey, cursor }
+  const value = tryValueMessage(change.value, acceptLz4, valueBytesMax)
+  return value === undefined ? { gap: {}, cursor } : { change: { ...typeAndKey, value }, cursor }
 }
 
 /** Returns undefined for a value that cannot be converted, because one writer's bad value must not end the stream. */

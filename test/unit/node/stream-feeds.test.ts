@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { compress } from '../../../src/client/codecs/compression.ts'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'
@@ -146,3 +146,27 @@ it('a node remembers only the latest changes for sharing', () => {
   expect(changes.share('19', value)).toBe(shared[19])
   expect(changes.share('0', value)).not.toBe(shared[0])
 })
+
+it.for([false, true])(
+  'a cursor is not encoded while its change waits (accepts LZ4: %s)',
+  async (acceptLz4) => {
+    const encode = vi.fn(() => 'cursor')
+    const changes = [1, 2, 3].map((fill) =>
+      Object.defineProperty({ type: 'set', key: 'k', value: rawOf(fill) }, 'cursor', { get: encode }),
+    )
+    const outbox = new Outbox(
+      () => {},
+      budgetOf().open('paused'),
+      () => {},
+    )
+    const ports = { ...portsWith(async () => changes), outbox, options: { signal: AbortSignal.abort() } }
+    const fed = FEEDS.watch(
+      { region: '', key: 'k', cursor: '', acceptLz4 },
+      { ...ports, valueBytesMax: VALUE_BYTES },
+    )
+    await new Promise(setImmediate)
+    outbox.close()
+    await fed
+    expect(encode).not.toHaveBeenCalled()
+  },
+)
