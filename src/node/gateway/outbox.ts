@@ -206,13 +206,12 @@ export class Outbox implements Holder {
     const { make, content, isShared, position } = next
     this.#pieces?.stop()
     this.#pieces = undefined
+    const shared = content.sending?.reply
+    const reply = shared && position ? { ...shared, cursor: position.cursor } : (shared ?? make())
     const mayFree = expandedBytes(next) > WRITE_BYTES_MAX
-    if (isShared || mayFree)
-      content.sending ??= { reply: make(), parts: undefined, senders: new Set(), mayFree }
+    if (isShared || mayFree) content.sending ??= { reply, parts: undefined, senders: new Set(), mayFree }
     const { sending } = content
     sending?.senders.add(this)
-    const shared = sending?.reply
-    const reply = shared && position ? { ...shared, cursor: position.cursor } : (shared ?? make())
     if (this.#wire !== undefined && dataOf(reply).length > WRITE_BYTES_MAX)
       this.#beginPieces(() => reply, 0)?.sendRest()
     else this.#send(reply, this.#sendNext, position === undefined ? sending : undefined)

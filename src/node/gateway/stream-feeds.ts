@@ -192,7 +192,7 @@ function queueChange(change: Change<RawValue>, acceptLz4: boolean, ports: FeedPo
   const { outbox, valueBytesMax } = ports
   const make: MakeReply = (keepsLz4) => watchReply(change, keepsLz4 ?? acceptLz4, valueBytesMax)
   const keyBytes = CHANGE_OVERHEAD_BYTES + (change.type === 'missed' ? 0 : change.key.length)
-  if (change.type !== 'set') {
+  if (change.type !== 'set' || change.value === undefined) {
     outbox.add(make, keyBytes)
     return
   }
@@ -210,7 +210,7 @@ function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax:
   const { cursor } = change
   if (change.type === 'missed') return { gap: {}, cursor }
   const typeAndKey = { type: CHANGE_TYPES[change.type], key: change.key }
-  if (change.type !== 'set') return { change: typeAndKey, cursor }
+  if (change.type !== 'set' || change.value === undefined) return { change: typeAndKey, cursor }
   const value = tryValueMessage(change.value, acceptLz4, valueBytesMax)
   return value === undefined ? { gap: {}, cursor } : { change: { ...typeAndKey, value }, cursor }
 }

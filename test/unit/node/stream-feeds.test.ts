@@ -170,3 +170,23 @@ it.for([false, true])(
     expect(encode).not.toHaveBeenCalled()
   },
 )
+
+it('a watcher gets a change whose value was too large to be included, and encodes each cursor once', async () => {
+  const encode = vi.fn(() => 'cursor')
+  const changes = [undefined, rawOf(1)].map((value) =>
+    Object.defineProperty({ type: 'set', key: 'k', value }, 'cursor', { get: encode }),
+  )
+  const replies: StreamReply[] = []
+  const outbox = new Outbox(
+    (reply, sent) => replies.push(reply) && sent(),
+    budgetOf().open('reader'),
+    () => {},
+  )
+  const ports = { ...portsWith(async () => changes), outbox, options: { signal: AbortSignal.abort() } }
+  await FEEDS.watch(
+    { region: '', key: 'k', cursor: '', acceptLz4: false },
+    { ...ports, valueBytesMax: VALUE_BYTES },
+  )
+  expect(replies[1]).toEqual({ change: { type: 'CHANGE_SET', key: 'k' }, cursor: 'cursor' })
+  expect([replies.length, encode.mock.calls.length]).toEqual([3, 2])
+})
