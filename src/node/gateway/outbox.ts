@@ -51,6 +51,7 @@ interface SharedReply extends SharedEncoding {
   mayFree: boolean
 }
 
+/** The place of a change in its watch. Each read of `cursor` encodes it anew, which is costly. */
 interface Position {
   readonly cursor: string
 }
@@ -130,7 +131,7 @@ export class Outbox implements Holder {
   /**
    * @param make must not throw
    * @param growthBytes how much larger the value becomes when `make` decompresses it
-   * @param position has this stream's cursor, if that is all that sets the reply apart from the others with the same content
+   * @param position needed for a shared change, because each stream sends it with its own cursor
    */
   add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0, position?: Position): void {
     if (this.#state === 'closed') return
