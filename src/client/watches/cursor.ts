@@ -5,6 +5,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { LogPosition } from '../../wire/watching.ts'
 
 const FORMAT_VERSION = 1
+/** The usual size of an encoded position. */
+const POSITION_BYTES = 6
 
 /** The cluster and region to which a cursor belongs. Its positions mean nothing in any other. */
 export interface CursorScope {
@@ -12,12 +14,12 @@ export interface CursorScope {
   readonly regionId: number
 }
 
-export function encodeCursor(scope: CursorScope, positions: ReadonlyMap<number, LogPosition>): string {
-  const w = new ByteWriter(256)
+export function encodeCursor(scope: CursorScope, positions: readonly LogPosition[]): string {
+  const w = new ByteWriter(64 + POSITION_BYTES * positions.length)
   w.uint8(FORMAT_VERSION)
   w.text(scope.clusterId)
   w.varint(scope.regionId)
-  for (const { partition, epoch, next } of positions.values()) {
+  for (const { partition, epoch, next } of positions) {
     w.varint(partition)
     w.varint(epoch)
     w.varint(next)
@@ -26,11 +28,11 @@ export function encodeCursor(scope: CursorScope, positions: ReadonlyMap<number, 
 }
 
 /**
- * Returns the positions by partition, or an empty map if the cursor belongs to another cluster or region.
+ * Returns the positions, or none if the cursor belongs to another cluster or region.
  * @throws CacheError INVALID_ARGUMENT
  */
-export function decodeCursor(cursor: unknown, scope: CursorScope): Map<number, LogPosition> {
-  const positions = new Map<number, LogPosition>()
+export function decodeCursor(cursor: unknown, scope: CursorScope): LogPosition[] {
+  const positions: LogPosition[] = []
   try {
     if (typeof cursor !== 'string') throw new Error('not a string')
     const bytes = Buffer.from(cursor, 'base64url')
@@ -38,10 +40,8 @@ export function decodeCursor(cursor: unknown, scope: CursorScope): Map<number, L
     const r = new ByteReader(bytes)
     if (r.uint8() !== FORMAT_VERSION) throw new Error('not a cursor')
     const isSameScope = r.text() === scope.clusterId && r.varint() === scope.regionId
-    while (isSameScope && r.remaining > 0) {
-      const partition = r.varint()
-      positions.set(partition, { partition, epoch: r.varint(), next: r.varint(), record: 0 })
-    }
+    while (isSameScope && r.remaining > 0)
+      positions.push({ partition: r.varint(), epoch: r.varint(), next: r.varint(), record: 0 })
   } catch (error) {
     throw new CacheError('INVALID_ARGUMENT', 'from must be the cursor of an earlier change or watch', {
       cause: error,

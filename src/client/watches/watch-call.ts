@@ -8,6 +8,7 @@ import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
+import type { PositionHistory } from './position-history.ts'
 
 /** The key or key pattern that a watch follows. */
 export interface WatchedName {
@@ -59,7 +60,8 @@ interface Decoding {
 
 export function describeWatch(
   { region, key, name, answerBytesMax }: WatchedName,
-  positions: readonly LogPosition[],
+  partitions: readonly number[],
+  history: Pick<PositionHistory, 'positionOf'>,
   waitMs: number,
   values: ValueCodec,
 ): CallDescription<readonly Section[]> {
@@ -69,14 +71,14 @@ export function describeWatch(
     operation: 'watch',
     opcode: Opcode.watch,
     region,
-    at: positions[0]?.partition ?? 0,
+    at: partitions[0] ?? 0,
     flags: (_, link) => (limitFor(link) === undefined ? 0 : Flag.answerLimit),
     write(w, _, link) {
       w.varint(waitMs)
       w.uint8(key === undefined ? NameKind.pattern : NameKind.channel)
       w.blob(name)
-      w.varint(positions.length)
-      for (const position of positions) writePosition(w, position)
+      w.varint(partitions.length)
+      for (const partition of partitions) writePosition(w, history.positionOf(partition))
       const bytesMax = limitFor(link)?.()
       if (bytesMax !== undefined) w.varint(bytesMax)
     },

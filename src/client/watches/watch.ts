@@ -12,14 +12,14 @@
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
-import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
+import { ChangeKind, SectionState } from '../../wire/watching.ts'
 import type { Deadline } from '../calls/call.ts'
 import { submitCall } from '../calls/call.ts'
 import { DescribedCall } from '../calls/described-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import { groupBy } from '../group-by.ts'
-import { type CursorScope, encodeCursor } from './cursor.ts'
-import { PositionHistory, type PositionSnapshot } from './trail.ts'
+import { decodeCursor } from './cursor.ts'
+import { PositionHistory, type PositionSnapshot, type WatchedLogs } from './position-history.ts'
 import { describeWatch, type Section, type WatchedName } from './watch-call.ts'
 
 /** The keys that match a glob pattern (`* ? [abc] \`). */
@@ -59,12 +59,6 @@ const UNREAD_BYTES_MAX = 16 * 1024 * 1024
 const LONG_POLL_MS = 1000
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
-/** The log positions for a watch that starts now, and the cluster and region to which they belong. */
-export interface WatchStart {
-  readonly scope: CursorScope
-  readonly positions: readonly LogPosition[]
-}
-
 interface UnreadChange {
   readonly change: Change
   readonly after: PositionSnapshot
@@ -76,12 +70,12 @@ type Reader = (result: IteratorResult<Change, undefined>) => void
 export class OpenWatch implements Watch {
   readonly #keyOrPattern: WatchedName
   readonly #core: ClientCore
-  /** Returns where a watch would start under the current topology. @throws CacheError UNKNOWN_REGION */
-  readonly #currentStart: () => WatchStart
-  #scope: CursorScope
+  /** Returns the logs to watch under the current topology. @throws CacheError UNKNOWN_REGION */
+  readonly #currentLogs: () => WatchedLogs
+  /** It is replaced when the region or the cluster has been recreated. */
   #history: PositionHistory
-  /** The position from which to continue, for each partition that has no request in flight. */
-  readonly #idlePositions = new Map<number, LogPosition>()
+  /** The partitions that have no request in flight. */
+  #idlePartitions: number[]
   /** Maps the timer of each `#sleep` to its resolver, so that `close` can end the sleep early. */
   readonly #timers = new Map<Timer, () => void>()
   #unreadChanges: UnreadChange[] = []
@@ -100,24 +94,17 @@ export class OpenWatch implements Watch {
    */
   onPermissionDenied: (error: CacheError) => void = warnOfRefusal
 
-  /** @param from the positions of an earlier watch. A partition that has none reports a `missed` change. */
-  constructor(
-    keyOrPattern: WatchedName,
-    core: ClientCore,
-    start: () => WatchStart,
-    from: ReadonlyMap<number, LogPosition> | undefined,
-  ) {
+  /**
+   * @param from the cursor of an earlier watch. A partition for which it has no position reports a `missed` change.
+   * @throws CacheError INVALID_ARGUMENT if it is not a cursor
+   */
+  constructor(keyOrPattern: WatchedName, core: ClientCore, currentLogs: () => WatchedLogs, from: unknown) {
     this.#keyOrPattern = keyOrPattern
     this.#core = core
-    this.#currentStart = start
-    const { scope, positions } = start()
-    this.#scope = scope
-    this.#history = new PositionHistory(scope)
-    for (const position of positions)
-      this.#idlePositions.set(
-        position.partition,
-        from === undefined ? position : (from.get(position.partition) ?? invalidPosition(position)),
-      )
+    this.#currentLogs = currentLogs
+    const logs = currentLogs()
+    this.#history = new PositionHistory(logs, from === undefined ? undefined : decodeCursor(from, logs))
+    this.#idlePartitions = this.#history.partitions()
     this.#readPositions = this.#history.snapshot()
   }
 
@@ -126,26 +113,21 @@ export class OpenWatch implements Watch {
   }
 
   get cursor(): string {
-    const { scope, positions } =
-      this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions : this.#history.snapshot()
-    return encodeCursor(scope, positions())
+    return this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions() : this.#history.snapshot()()
   }
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
   async begin(deadline: Deadline, signal: AbortSignal | undefined): Promise<void> {
-    // Record the starting positions, so that the cursor is valid even if the watch is closed before any change.
-    for (const position of this.#idlePositions.values()) if (position.next > 0) this.#history.step(position)
-    this.#readPositions = this.#history.snapshot()
-    let remainingPartitions = new Set(this.#idlePositions.keys())
-    while (remainingPartitions.size > 0 && !this.#closed) {
-      const groups = this.#groupByPrimary([...remainingPartitions])
+    let remainingPartitions = this.#idlePartitions
+    while (remainingPartitions.length > 0 && !this.#closed) {
+      const groups = this.#groupByPrimary(remainingPartitions)
       const answers = await Promise.all(
         groups.map((group) => this.#requestChanges(group, 0, deadline, signal)),
       )
       const sections = answers.flat()
       for (const section of sections) this.#applySection(section)
-      remainingPartitions = new Set(movedPartitions(sections))
-      if (remainingPartitions.size > 0) await this.#sleep(RETRY.firstMs)
+      remainingPartitions = [...movedPartitions(sections)]
+      if (remainingPartitions.length > 0) await this.#sleep(RETRY.firstMs)
     }
     if (this.#unreadChanges.length === 0) this.#readPositions = this.#history.snapshot()
     this.#hasStarted = true
@@ -193,43 +175,41 @@ export class OpenWatch implements Watch {
 
   /** Polls all partitions that have no request in flight, unless the buffer is full. */
   #pollIdle(): void {
-    if (this.#closed || !this.#hasStarted || this.#idlePositions.size === 0) return
+    if (this.#closed || !this.#hasStarted || this.#idlePartitions.length === 0) return
     if (this.#unreadChanges.length >= UNREAD_MAX || this.#unreadBytes >= UNREAD_BYTES_MAX) return
     this.#restartIfRecreated()
-    for (const group of this.#groupByPrimary([...this.#idlePositions.keys()])) void this.#poll(group)
+    for (const group of this.#groupByPrimary(this.#idlePartitions.splice(0))) void this.#poll(group)
   }
 
   /** Starts over, with a `missed` change, if the region or the cluster has been recreated. */
   #restartIfRecreated(): void {
     try {
-      const { scope, positions } = this.#currentStart()
-      if (scope.regionId === this.#scope.regionId && scope.clusterId === this.#scope.clusterId) return
-      this.#scope = scope
-      this.#history = new PositionHistory(scope)
-      this.#idlePositions.clear()
-      for (const position of positions) this.#idlePositions.set(position.partition, invalidPosition(position))
+      const logs = this.#currentLogs()
+      const { regionId, clusterId } = this.#history.logs
+      if (logs.regionId === regionId && logs.clusterId === clusterId) return
+      this.#history = new PositionHistory(logs, [])
+      this.#idlePartitions = this.#history.partitions()
     } catch {
       // The region does not exist at present. The requests will fail and be retried.
     }
   }
 
-  async #poll(group: readonly LogPosition[]): Promise<void> {
+  async #poll(group: readonly number[]): Promise<void> {
     const { clock, router } = this.#core
-    const scope = this.#scope
-    for (const { partition } of group) this.#idlePositions.delete(partition)
+    const history = this.#history
     const begunMs = clock.nowMs()
-    let toRetry: number[] = []
+    let toRetry: readonly number[]
     let pauseMs = 0
     try {
       const sections = await this.#requestChanges(group, LONG_POLL_MS, this.#core.deadline(undefined))
       // If the cluster was recreated, the answer is discarded, because the request held positions in the old cluster's
       // logs.
-      if (router.topology.clusterId !== scope.clusterId) this.#restartIfRecreated()
-      if (this.#closed || scope !== this.#scope) return this.#pollIdle()
+      if (router.topology.clusterId !== history.logs.clusterId) this.#restartIfRecreated()
+      if (this.#closed || history !== this.#history) return this.#pollIdle()
       this.#consecutiveFailures = 0
-      toRetry = movedPartitions(sections)
-      for (const position of group)
-        if (!toRetry.includes(position.partition)) this.#idlePositions.set(position.partition, position)
+      const moved = movedPartitions(sections)
+      toRetry = group.filter((partition) => moved.has(partition))
+      this.#addIdle(group.filter((partition) => !moved.has(partition)))
       for (const section of sections) this.#applySection(section)
       if (toRetry.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
         pauseMs = RETRY.firstMs
@@ -237,23 +217,25 @@ export class OpenWatch implements Watch {
       const failure = toCacheError(error)
       // CLOSED without a node means that this client was closed, which ends the watch.
       if (failure.code === 'CLOSED' && failure.node === undefined) await this.close()
-      if (this.#closed || scope !== this.#scope) return
+      if (this.#closed || history !== this.#history) return
       if (failure.code === 'PERMISSION_DENIED' && !this.#wasRefused) {
         this.#wasRefused = true
         this.onPermissionDenied(failure)
       }
-      toRetry = group.map(({ partition }) => partition)
+      toRetry = group
       pauseMs = backoffMs(RETRY, this.#consecutiveFailures++, this.#core.random)
     }
     if (pauseMs > 0) await this.#sleep(pauseMs)
-    if (scope === this.#scope)
-      for (const position of group)
-        if (toRetry.includes(position.partition)) this.#idlePositions.set(position.partition, position)
+    if (history === this.#history) this.#addIdle(toRetry)
     this.#pollIdle()
   }
 
+  #addIdle(partitions: readonly number[]): void {
+    this.#idlePartitions = this.#idlePartitions.concat(partitions)
+  }
+
   #requestChanges(
-    group: readonly LogPosition[],
+    group: readonly number[],
     waitMs: number,
     { deadlineMs }: Deadline,
     signal?: AbortSignal,
@@ -261,14 +243,12 @@ export class OpenWatch implements Watch {
     const { values, clock } = this.#core
     // The node waits for at most half of the remaining time, so that an empty answer arrives before the deadline.
     const waitMsMax = Math.max(0, Math.min(waitMs, Math.floor((deadlineMs - clock.nowMs()) / 2)))
-    const description = describeWatch(this.#keyOrPattern, group, waitMsMax, values)
+    const description = describeWatch(this.#keyOrPattern, group, this.#history, waitMsMax, values)
     return submitCall(this.#core, new DescribedCall({ deadlineMs, timeoutMs: 0 }, description), signal)
   }
 
-  /** Groups the positions of these partitions by their primary. */
-  #groupByPrimary(partitions: readonly number[]): LogPosition[][] {
-    const positions = partitions.flatMap((partition) => this.#idlePositions.get(partition) ?? [])
-    return [...groupBy(positions, ({ partition }) => this.#core.router.primaryOf(partition)).values()]
+  #groupByPrimary(partitions: readonly number[]): number[][] {
+    return [...groupBy(partitions, (partition) => this.#core.router.primaryOf(partition)).values()]
   }
 
   #applySection({ state, changes, end }: Section): void {
@@ -281,7 +261,6 @@ export class OpenWatch implements Watch {
       else this.#addChange(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
     }
     this.#history.step(end)
-    this.#idlePositions.set(end.partition, end)
     if (state === SectionState.gap) this.#addMissed()
   }
 
@@ -294,10 +273,7 @@ export class OpenWatch implements Watch {
   #addChange(fields: ChangeWithoutCursor, bytes: number): void {
     if (this.#closed) return
     const after = this.#history.snapshot()
-    const change = Object.defineProperty(fields, 'cursor', {
-      enumerable: true,
-      get: () => encodeCursor(after.scope, after.positions()),
-    }) as Change
+    const change = Object.defineProperty(fields, 'cursor', { enumerable: true, get: after }) as Change
     const reader = this.#readers.shift()
     if (reader === undefined) {
       this.#unreadChanges.push({ change, after, bytes })
@@ -341,12 +317,8 @@ function warnOfRefusal({ message }: CacheError): void {
   })
 }
 
-/** Returns a position that is in no log. The node answers it with a gap and the position from which to continue. */
-function invalidPosition({ partition }: LogPosition): LogPosition {
-  return { partition, epoch: 0xffff_ffff, next: 1, record: 0 }
-}
-
 /** The partitions that belong to another node. */
-function movedPartitions(sections: readonly Section[]): number[] {
-  return sections.filter(({ state }) => state === SectionState.elsewhere).map(({ end }) => end.partition)
+function movedPartitions(sections: readonly Section[]): Set<number> {
+  const moved = sections.filter(({ state }) => state === SectionState.elsewhere)
+  return new Set(moved.map(({ end }) => end.partition))
 }

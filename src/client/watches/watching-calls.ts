@@ -8,8 +8,8 @@ import type { Router } from '../connection/router.ts'
 import type { FeatureHooks } from '../features.ts'
 import type { WatchOptions } from '../options/methods.ts'
 import { encodePattern } from '../searches/scan.ts'
-import { decodeCursor } from './cursor.ts'
-import { type KeyPattern, OpenWatch, type Watch, type WatchStart } from './watch.ts'
+import type { WatchedLogs } from './position-history.ts'
+import { type KeyPattern, OpenWatch, type Watch } from './watch.ts'
 import type { WatchedName } from './watch-call.ts'
 
 /** Tracks the open watches of a client. A watch never ends by itself, so `close({ drain: true })` closes it at once. */
@@ -38,9 +38,8 @@ export function watch<T>(
       throwIfAborted(signal)
       const deadline = { ...core.deadline(options) }
       const keyOrPattern = { ...parseKeyOrPattern(core.router, region, name), answerBytesMax }
-      const start = (): WatchStart => startOf(core.router, keyOrPattern)
-      const positions = from === undefined ? undefined : decodeCursor(from, start().scope)
-      const newWatch = new OpenWatch(keyOrPattern, core, start, positions)
+      const logs = (): WatchedLogs => logsOf(core.router, keyOrPattern)
+      const newWatch = new OpenWatch(keyOrPattern, core, logs, from)
       const { watches } = core.features.get(openWatches)
       watches.add(newWatch)
       try {
@@ -78,14 +77,12 @@ function targetOf(router: Router, region: RegionHandle, key: string): Target {
   return target
 }
 
-/** Returns a start position for each partition that may hold a watched key. Zeros stand for the end of the log. */
-function startOf(router: Router, { region, key }: WatchedName): WatchStart {
+function logsOf(router: Router, { region, key }: WatchedName): WatchedLogs {
   const { topology } = router
   const { regionId } = region.record(topology)
-  const partitions =
-    key === undefined ? region.partitions(topology) : [targetOf(router, region, key).partition]
-  return {
-    scope: { clusterId: topology.clusterId, regionId },
-    positions: partitions.map((partition) => ({ partition, epoch: 0, next: 0, record: 0 })),
-  }
+  const { firstPartition, partitionCount } =
+    key === undefined
+      ? region.group(topology)
+      : { firstPartition: targetOf(router, region, key).partition, partitionCount: 1 }
+  return { clusterId: topology.clusterId, regionId, firstPartition, partitionCount }
 }

@@ -11,7 +11,7 @@ import type { Engine } from '../../engine/engine.ts'
 import { admits } from '../../engine/entry-tags.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { CacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob/glob.ts'
 import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
@@ -25,8 +25,9 @@ import type { CallerAccess } from '../../server/caller-access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import { NameKind, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { CHANGE_OVERHEAD_BYTES, ChangeKind, readPosition, SectionState } from '../../wire/watching.ts'
+import { CHANGE_OVERHEAD_BYTES, ChangeKind, SectionState } from '../../wire/watching.ts'
 import type { UnacknowledgedChanges } from '../near-caches/unacknowledged-changes.ts'
+import { type Cursor, Cursors, NO_SEQUENCE } from './cursors.ts'
 import { LogReader } from './log-reader.ts'
 
 const POLL_MS = 5
@@ -58,18 +59,6 @@ export interface WatchesPorts {
   primaryOf(op: Operation): Replica
 }
 
-/** A client's position in the log of a partition. */
-interface Cursor {
-  readonly partition: number
-  epoch: number
-  sequence: number
-  record: number
-  /** Whether this position has advanced beyond the client's, and is not in the answer yet. */
-  isAhead: boolean
-  /** Whether the client has no position yet. Its watch then begins at the end of the log. */
-  isNew: boolean
-}
-
 /** What the client that watches may see at the moment. */
 export type WatchAccess = Pick<CallerAccess, 'keys' | 'roles'>
 
@@ -80,7 +69,7 @@ interface Request {
   readonly name: Uint8Array
   readonly access: WatchAccess | undefined
   /** The client's log position in each partition. */
-  readonly cursors: ReadonlyMap<number, Cursor>
+  readonly cursors: Cursors
   /** The client's limit for the memory that the decoded answer takes. */
   readonly bytesMax: number
   readonly answer: Outcome
@@ -144,7 +133,7 @@ export class Watches {
       pattern: op.mode === NameKind.pattern ? new Glob(name) : undefined,
       name,
       access,
-      cursors: cursorsOf(op, body),
+      cursors: new Cursors(op, body),
       bytesMax: op.bytesMax,
       answer,
     }
@@ -212,8 +201,10 @@ export class Watches {
   }
 
   #sendAnswer({ cursors, answer }: Request): void {
-    for (const cursor of cursors.values())
+    for (let index = 0; index < cursors.size; index++) {
+      const cursor = cursors.get(index)
       if (cursor.isAhead) this.#writeEmptySection(cursor, SectionState.known)
+    }
     const w = this.#answerBuffer
     w.clear()
     w.varint(this.#sectionCount)
@@ -237,24 +228,31 @@ export class Watches {
     this.#changeCount = 0
     this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
-      for (const cursor of this.#inReadingOrder(request))
-        if (changed?.has(cursor.partition) !== false) this.#readPartition(request, cursor)
+      const first = this.#firstIndex(request)
+      for (let step = 0; step < cursors.size; step++) {
+        const index = (first + step) % cursors.size
+        if (changed?.has(cursors.partitionAt(index)) !== false) this.#advance(request, index)
+      }
     } else {
       for (const partition of changed) {
-        const cursor = cursors.get(partition)
-        if (cursor !== undefined) this.#readPartition(request, cursor)
+        const index = cursors.indexOf(partition)
+        if (index !== undefined) this.#advance(request, index)
       }
     }
     return this.#sectionCount > 0
   }
 
   /** One busy partition could fill every small answer, so those begin at another partition each time. */
-  #inReadingOrder({ cursors, bytesMax }: Request): Iterable<Cursor> {
-    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER)
-      return cursors.values()
+  #firstIndex({ cursors, bytesMax }: Request): number {
+    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER) return 0
     this.#startShare = (this.#startShare + START_STEP) % 1
-    const all = [...cursors.values()]
-    return [...all.splice(Math.floor(this.#startShare * all.length)), ...all]
+    return Math.floor(this.#startShare * cursors.size)
+  }
+
+  #advance(request: Request, index: number): void {
+    const cursor = request.cursors.get(index)
+    this.#readPartition(request, cursor)
+    request.cursors.put(index, cursor)
   }
 
   #readPartition(request: Request, cursor: Cursor): void {
@@ -264,9 +262,8 @@ export class Watches {
       this.#writeEmptySection(cursor, SectionState.elsewhere)
       return
     }
-    if (cursor.isNew) {
+    if (cursor.sequence === NO_SEQUENCE) {
       // This comes before the check of the budget, so that a watch begins in all partitions at once.
-      cursor.isNew = false
       replica.lastWatchedMs = clock.monotonicMs()
       Object.assign(cursor, this.#reader.endPlace(replica))
       this.#writeEmptySection(cursor, SectionState.known)
@@ -443,26 +440,6 @@ const CHANGE_KIND_BY_EFFECT: Readonly<Record<number, number | undefined>> = {
   [EffectKind.expired]: ChangeKind.expired,
   [EffectKind.clear]: ChangeKind.cleared,
   [EffectKind.clearBegun]: ChangeKind.cleared,
-}
-
-/** @throws CacheError INVALID_ARGUMENT if a partition has two positions */
-function cursorsOf(op: Operation, body: Uint8Array): Map<number, Cursor> {
-  const r = new ByteReader(body, op.valueStart, op.valueEnd)
-  const cursors = new Map<number, Cursor>()
-  for (let left = op.count; left > 0; left--) {
-    const { partition, epoch, next, record } = readPosition(r)
-    if (cursors.has(partition)) throw invalidArgument(`partition ${partition} has two positions`)
-    const isNew = next === 0
-    cursors.set(partition, {
-      partition,
-      epoch,
-      sequence: next - 1,
-      record: record - 1,
-      isAhead: false,
-      isNew,
-    })
-  }
-  return cursors
 }
 
 function matchesWatch(

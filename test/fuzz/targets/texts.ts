@@ -39,7 +39,7 @@ const cursor = text({
   texts: [
     encodeCursor(
       scope,
-      new Map([1, 300].map((partition) => [partition, { partition, epoch: 2, next: 900, record: 0 }])),
+      [1, 300].map((partition) => ({ partition, epoch: 2, next: 900, record: 0 })),
     ),
   ],
   refusals: ['INVALID_ARGUMENT'],
