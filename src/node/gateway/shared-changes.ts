@@ -1,5 +1,5 @@
 /**
- * Finds the Watch streams that report the same compressed value, so that they decompress it once and share the result
+ * Finds the Watch streams that report the same large value, so that they queue one copy of it, and decompress it once
  * (outbox.ts). Each watch reads the log by itself, so equal changes can be recognized only by their bytes.
  */
 
@@ -17,12 +17,14 @@ export interface SharedChange extends Content {
 }
 
 export class SharedChanges {
-  /** The last change of each key, oldest first. */
+  /** The last change of each key, for each of the two kinds of streams, oldest first. */
   readonly #byKey = new Map<string, SharedChange>()
   #bytes = 0
 
   /** Returns the same object as for the key's last change if the value is equal, and otherwise a new one. */
-  share(key: string, value: RawValue): SharedChange {
+  share(changedKey: string, value: RawValue, acceptLz4: boolean): SharedChange {
+    // Streams that accept compressed values may get a different reply.
+    const key = `${Number(acceptLz4)}${changedKey}`
     const last = this.#byKey.get(key)
     if (last?.value.codec === value.codec && Buffer.compare(last.value.bytes, value.bytes) === 0) return last
     if (last !== undefined) this.#forget(key, last)

@@ -17,6 +17,7 @@ import type { WatchOptions } from '../../client/options/methods.ts'
 import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watches/watch.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES } from '../../kernel/memory/connection-budget.ts'
+import { freeBytes } from '../../kernel/memory/free-buffer.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Retry, retrying } from '../../kernel/timing/retrying.ts'
 import { within } from '../../kernel/timing/sleep.ts'
@@ -197,12 +198,13 @@ function queueChange(change: Change<RawValue>, acceptLz4: boolean, ports: FeedPo
     return
   }
   const growth = growthBytes(change.value, acceptLz4, valueBytesMax)
-  if (growth <= ALLOWANCE_BYTES) {
+  if (change.value.bytes.length + growth <= ALLOWANCE_BYTES) {
     outbox.add(make, keyBytes + change.value.bytes.length, growth)
     return
   }
-  const shared = ports.sharedChanges.share(change.key, change.value)
+  const shared = ports.sharedChanges.share(change.key, change.value, acceptLz4)
   // Drop this watch's copy of the value, because the budget counts only one.
+  if (shared.value !== change.value) freeBytes(change.value.bytes)
   outbox.add(make, shared, growth, Object.assign(change, { value: shared.value }))
 }
 

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import fc from 'fast-check'
 import { expect, it, vi } from 'vitest'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
@@ -58,20 +59,28 @@ it('a watch fails without a retry if its first attempt fails', async () => {
 })
 
 const VALUE_BYTES = 100_000
-const rawOf = (fill: number) =>
-  new RawValue(Codec.bytes | Codec.lz4, compress(Buffer.alloc(VALUE_BYTES, fill)) as Uint8Array)
+const NOISE = randomBytes(VALUE_BYTES / 2)
+const FORMS = ['small block', 'large block', 'uncompressed'] as const
+type Form = (typeof FORMS)[number]
+
+const dataFor = (fill: number, form: Form) =>
+  Buffer.alloc(VALUE_BYTES, fill).fill(NOISE, 0, form === 'large block' ? NOISE.length : 0)
+const rawOf = (fill: number, form: Form = 'small block') =>
+  form === 'uncompressed'
+    ? new RawValue(Codec.bytes, dataFor(fill, form))
+    : new RawValue(Codec.bytes | Codec.lz4, new Uint8Array(compress(dataFor(fill, form)) as Uint8Array))
 
 /** Starts a watcher that reads its own copy of each change. Its connection takes a reply only at a call of `take`. */
 function watcherOf(
   name: string,
-  sets: readonly { key: string; fill: number }[],
+  sets: readonly { key: string; fill: number; form: Form }[],
   node: { budget: ReturnType<typeof budgetOf>; sharedChanges: SharedChanges },
   acceptLz4 = false,
 ) {
-  const changes = sets.map(({ key, fill }, at) => ({
+  const changes = sets.map(({ key, fill, form }, at) => ({
     type: 'set',
     key,
-    value: rawOf(fill),
+    value: rawOf(fill, form),
     cursor: name + at,
   }))
   const replies: StreamReply[] = []
@@ -101,9 +110,11 @@ function watcherOf(
 
 const newNode = () => ({ budget: budgetOf(), sharedChanges: new SharedChanges() })
 
-it('the watchers of a change share one decompressed value, which the budget counts once', async () => {
+it.for(FORMS)('the watchers of a change share one value, which the budget counts once (%s)', async (form) => {
   const node = newNode()
-  const watchers = Array.from({ length: 200 }, (_, at) => watcherOf(`${at}:`, [{ key: 'k', fill: 1 }], node))
+  const watchers = Array.from({ length: 200 }, (_, at) =>
+    watcherOf(`${at}:`, [{ key: 'k', fill: 1, form }], node),
+  )
   await Promise.all(watchers.map(({ fed }) => fed))
   for (const { take } of watchers) {
     expect(Math.round(node.budget.heldBytes / VALUE_BYTES)).toBe(1)
@@ -114,7 +125,7 @@ it('the watchers of a change share one decompressed value, which the budget coun
 })
 
 it('each watcher gets its own keys, values and cursors, whichever changes it shares', async () => {
-  const set = fc.record({ key: fc.constantFrom('a', 'b'), fill: fc.nat(2) })
+  const set = fc.record({ key: fc.constantFrom('a', 'b'), fill: fc.nat(1), form: fc.constantFrom(...FORMS) })
   const watcher = fc.record({ sets: fc.array(set, { maxLength: 4 }), acceptLz4: fc.boolean() })
   const property = fc.asyncProperty(
     fc.array(watcher, { maxLength: 5 }),
@@ -126,9 +137,9 @@ it('each watcher gets its own keys, values and cursors, whichever changes it sha
       for (const at of order) watchers[at]?.take()
       for (const [at, { sets, acceptLz4 }] of all.entries()) {
         for (const _ of sets) watchers[at]?.take()
-        const expected = sets.map(({ key, fill }, index) => {
-          const data = new Uint8Array(acceptLz4 ? rawOf(fill).bytes : Buffer.alloc(VALUE_BYTES, fill))
-          const value = { data, encoding: 'BYTES', lz4: acceptLz4 }
+        const expected = sets.map(({ key, fill, form }, index) => {
+          const data = new Uint8Array(acceptLz4 ? rawOf(fill, form).bytes : dataFor(fill, form))
+          const value = { data, encoding: 'BYTES', lz4: acceptLz4 && form !== 'uncompressed' }
           return { change: { type: 'CHANGE_SET', key, value }, cursor: `${at}:${index}` }
         })
         expect(watchers[at]?.replies).toEqual(expected)
@@ -142,9 +153,9 @@ it('each watcher gets its own keys, values and cursors, whichever changes it sha
 it('a node remembers only the latest changes for sharing', () => {
   const changes = new SharedChanges()
   const value = new RawValue(Codec.bytes, new Uint8Array(60_000))
-  const shared = Array.from({ length: 20 }, (_, at) => changes.share(`${at}`, value))
-  expect(changes.share('19', value)).toBe(shared[19])
-  expect(changes.share('0', value)).not.toBe(shared[0])
+  const shared = Array.from({ length: 20 }, (_, at) => changes.share(`${at}`, value, false))
+  expect(changes.share('19', value, false)).toBe(shared[19])
+  expect(changes.share('0', value, false)).not.toBe(shared[0])
 })
 
 it.for([false, true])(
