@@ -143,7 +143,8 @@ export const CALLS: Operations = {
     for (let round = 0; round < 20; round++)
       await atOnce(1000, async (at) => {
         await refusals.tolerate(cache.tryLock(`lock:${round}:${at}`))
-        await refusals.tolerate(cache.rateLimit(`rate:${round}:${at}`, { limit: 5, window: '1m' }))
+        // The window is long, so that these entries do not expire while a later operation counts the entries.
+        await refusals.tolerate(cache.rateLimit(`rate:${round}:${at}`, { limit: 5, window: '1h' }))
       })
   },
 

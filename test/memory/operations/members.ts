@@ -18,14 +18,14 @@ export const MEMBERS: Operations = {
 
   async 'restart-all'(scene) {
     // A scan of the keys would itself evict entries for its garbage, if earlier bursts have used up the node's reserve.
-    const count = async (): Promise<number> => {
-      await sleep(SETTLE_MS)
-      return (await scene.cache.stats()).entries
-    }
-    const before = await count()
+    const settledStats = () => sleep(SETTLE_MS).then(() => scene.cache.stats())
+    const before = (await settledStats()).entries
     await restart(scene, scene.cluster.members)
-    const lost = before - (await count())
-    assert(lost <= Math.ceil(before * EVICTED_SHARE_MAX), `the warm start lost ${lost} of ${before} entries`)
+    const { entries, evictions, expirations } = await settledStats()
+    assert(
+      before - entries <= Math.ceil(before * EVICTED_SHARE_MAX),
+      `the warm start lost ${before - entries} of ${before} entries (${evictions} evictions, ${expirations} expirations)`,
+    )
   },
 
   /** The checks of the background load fail if a region with a budget loses an entry. */
