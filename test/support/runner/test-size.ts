@@ -57,7 +57,7 @@ export const FAST_FILES: readonly string[] = [
   ),
 ]
 
-/** The unit and cluster tests that `npm test` leaves out, because each takes seconds or starts processes. */
+/** The unit, cluster and acceptance tests that `npm test` leaves out, because each takes seconds or starts processes. */
 export const SLOW_FILES: readonly string[] = [
   ...testsIn(
     'unit',
@@ -67,7 +67,9 @@ export const SLOW_FILES: readonly string[] = [
     engine/table-memory topology/partition-count
     engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property
     adapters/pem adapters/tls-port adapters/jwt/jwt-verifier client/codecs/shapes engine/policies.property
-    security/access.property security/audit-log snapshot/snapshot.property topology/apply-change.property`,
+    security/access.property security/audit-log snapshot/snapshot.property topology/apply-change.property
+    node/piecewise-reply backup/part-writer cli/shown-text client/codecs/text client/codecs/lz4-block
+    adapters/grpc/direct-flow.property kernel/connection-budget.property`,
   ),
   ...testsIn(
     'cluster',
@@ -83,6 +85,8 @@ export const SLOW_FILES: readonly string[] = [
     proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm
     client/entry client/connect client/tracing client/client-metrics client/loading/get-or-set.property
     client/stores/read-through
-    integrations/keyv node/roles node/hostile-peer-frames node/dashboard replication/sets.simulated`,
+    integrations/keyv node/roles node/hostile-peer-frames node/dashboard replication/sets.simulated
+    client/large-values client/update node/watch-streams client/formats/schemas integrations/session-interleavings`,
   ),
+  ...testsIn('acceptance', 'security jobs monitoring replication-lag'),
 ]
