@@ -340,6 +340,21 @@ describe('the gRPC streams Subscribe and Watch', () => {
     expect((await resumed.next()).event).toBe('gap')
   })
 
+  it('give each watcher of a large change its bytes, and report a set above 64 KiB without the value', async () => {
+    const name = { pattern: '{large}:*' }
+    using one = await a.open('Watch', name)
+    using other = await a.open('Watch', name)
+    const values = [20_000, 100_000, 60_000].map((bytes) => randomBytes(bytes))
+    for (const data of values) await b.call('Set', { key: '{large}:1', value: { data } })
+    for (const stream of [one, other]) {
+      const changes = [await stream.next(), await stream.next(), await stream.next()].map(
+        ({ change }) => change,
+      )
+      expect(changes.map(({ type }) => type)).toEqual(values.map(() => 'CHANGE_SET'))
+      expect(changes.map(({ value }) => value?.data)).toEqual([values[0], undefined, values[2]])
+    }
+  })
+
   it('deliver every change once to a slow watcher, including the changes of atomic groups', async () => {
     using slow = await a.open('Watch', { pattern: '{slow}:*' })
     const keys = Array.from({ length: 90 }, (_, i) => `{slow}:${i}`)
