@@ -10,7 +10,7 @@ import { type LogPosition, readPosition } from '../../wire/watching.ts'
 
 /** A client's position in the log of a partition. It is a copy, so a change must be stored with `Cursors.put`. */
 export interface Cursor {
-  readonly partition: number
+  partition: number
   epoch: number
   /** The last sequence that the client has seen, or NO_SEQUENCE. */
   sequence: number
@@ -23,6 +23,8 @@ export interface Cursor {
 export const NO_SEQUENCE = -1
 /** The number of fields of a cursor. */
 const WIDTH = 5
+/** `get` fills this one object, because it is called for each partition of each request. */
+const loaded: Cursor = { partition: 0, epoch: 0, sequence: 0, record: 0, isAhead: false }
 
 export class Cursors {
   readonly size: number
@@ -68,16 +70,20 @@ export class Cursors {
     return low < this.size && this.partitionAt(low) === partition ? low : undefined
   }
 
+  isAheadAt(index: number): boolean {
+    return this.#numbers[WIDTH * index + 4] === 1
+  }
+
+  /** The result is valid until the next call. */
   get(index: number): Cursor {
     const numbers = this.#numbers
     const at = WIDTH * index
-    return {
-      partition: numbers[at] ?? 0,
-      epoch: numbers[at + 1] ?? 0,
-      sequence: numbers[at + 2] ?? 0,
-      record: numbers[at + 3] ?? 0,
-      isAhead: numbers[at + 4] === 1,
-    }
+    loaded.partition = numbers[at] ?? 0
+    loaded.epoch = numbers[at + 1] ?? 0
+    loaded.sequence = numbers[at + 2] ?? 0
+    loaded.record = numbers[at + 3] ?? 0
+    loaded.isAhead = this.isAheadAt(index)
+    return loaded
   }
 
   put(index: number, { partition, epoch, sequence, record, isAhead }: Cursor): void {

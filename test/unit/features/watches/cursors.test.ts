@@ -34,8 +34,9 @@ it('the positions of a request are found in whatever order they arrive, and a re
 
 it('a stored cursor replaces only its own position', () => {
   const cursors = cursorsOf([1, 2, 3])
-  const [first, , third] = [0, 1, 2].map((index) => cursors.get(index))
+  const all = () => [0, 1, 2].map((index) => ({ ...cursors.get(index) }))
+  const [first, , third] = all()
   const moved = { partition: 2, epoch: 9, sequence: 8, record: 7, isAhead: true }
   cursors.put(1, moved)
-  expect([0, 1, 2].map((index) => cursors.get(index))).toEqual([first, moved, third])
+  expect(all()).toEqual([first, moved, third])
 })
