@@ -8,7 +8,7 @@ import { invalidArgument } from '../../kernel/errors.ts'
 import type { Operation } from '../../wire/operations.ts'
 import { type LogPosition, readPosition } from '../../wire/watching.ts'
 
-/** A client's position in the log of a partition. It is a copy, so a change must be stored with `Cursors.put`. */
+/** A client's position in the log of a partition. A change to it must be stored with `Cursors.put`. */
 export interface Cursor {
   partition: number
   epoch: number

@@ -98,7 +98,7 @@ export class Watches {
   #answerBytesTarget = 0
   #sectionCount = 0
   #changeCount = 0
-  /** Where in its list of partitions an answer begins, from 0 to 1. */
+  /** Where in its list of partitions the last small answer began, from 0 to 1. */
   #startShare = 0
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
@@ -226,13 +226,11 @@ export class Watches {
     this.#changeCount = 0
     this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
-      const first = Math.floor(this.#startShare * cursors.size)
+      const first = this.#firstIndex(request)
       for (let step = 0; step < cursors.size; step++) {
         const index = (first + step) % cursors.size
         if (changed?.has(cursors.partitionAt(index)) !== false) this.#advance(request, index)
       }
-      // One busy partition could fill every answer, so the one after a full answer begins elsewhere.
-      if (this.#isAnswerFull(request)) this.#startShare = (this.#startShare + START_STEP) % 1
     } else {
       for (const partition of changed) {
         const index = cursors.indexOf(partition)
@@ -240,6 +238,16 @@ export class Watches {
       }
     }
     return this.#sectionCount > 0
+  }
+
+  /**
+   * One busy partition could fill every small answer, so those begin at another partition each time. Other answers keep
+   * their order, because a changing start would make the partition right after a busy one wait for many answers.
+   */
+  #firstIndex({ cursors, bytesMax }: Request): number {
+    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER) return 0
+    this.#startShare = (this.#startShare + START_STEP) % 1
+    return Math.floor(this.#startShare * cursors.size)
   }
 
   #advance(request: Request, index: number): void {

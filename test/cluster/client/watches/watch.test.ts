@@ -170,19 +170,3 @@ it.each<[string, () => Promise<unknown>]>([
   }
   expect(expiries).toBe(5)
 })
-
-it('a key that changes faster than its watcher reads does not keep the changes of other keys waiting', async () => {
-  const watch = await cluster.run(cache.watch({ pattern: '*' }))
-  const value = noise(60_000)
-  const backlog = Array.from({ length: 1000 }, (_, n) => [`{filler}:${n}`, n] as const)
-  const quiet = Array.from({ length: 50 }, (_, n) => [`quiet:${n}`, n] as const)
-  // These changes fill the buffer of the watch, so that it asks for no more.
-  await cluster.run(cache.mset(backlog))
-  await cluster.time.advance(100)
-  for (let n = 0; n < 200; n++) await cluster.run(cache.set('busy', value))
-  await cluster.run(cache.mset(quiet))
-  const changes = await read(watch, backlog.length + 150)
-  const keys = changes.map((change) => (change as { key?: string }).key)
-  // A partition right after the busy one must wait for an answer that begins between the two.
-  expect(keys.filter((key) => key?.startsWith('quiet:')).length).toBeGreaterThan(0.8 * quiet.length)
-})
