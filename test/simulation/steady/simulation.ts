@@ -61,6 +61,7 @@ const PLAN_MS_MAX = 600_000
 
 /** One kind of call in the workload, with its share of the traffic, its keys and its results. */
 interface Source {
+  readonly method: string
   readonly call: Call
   readonly share: number
   readonly keys: readonly string[]
@@ -124,7 +125,8 @@ class SteadyRun {
     this.#admission = new Admission(withRelayHop(workload))
     const obstacles = workload.plan?.obstacles
     this.#obstacles = obstacles && new Obstacles(this.#cluster, obstacles, seed, this.#coverage, this.#log)
-    this.#sources = workload.calls.map(({ call, share }) => ({
+    this.#sources = workload.calls.map(({ method, call, share }) => ({
+      method,
       call,
       share,
       keys: busyKeys(workload, call.keyType),
@@ -230,7 +232,7 @@ class SteadyRun {
     return pick(this.#random, this.#sources)
   }
 
-  #begin({ call, keys, record }: Source): void {
+  #begin({ method, call, keys, record }: Source): void {
     if (!this.#admission.admits(call, this.#cluster.time.monotonicMs())) return
     const key = pick(this.#random, keys)
     const several = [...new Set([key, pick(this.#random, keys), `rare:${record.count % 1000}`])]
@@ -238,7 +240,8 @@ class SteadyRun {
     if (call.effect === 'invalidate') this.#countChange(busyKeys(this.#workload, 'any'))
     else if (call.effect !== 'none') this.#countChange(several)
     const countLostLeases = this.#watchLeases(several)
-    this.#measure(record, key, () => caller.call(call, key, several).then(countLostLeases))
+    const loadedKeys = method === 'getOrSetMany' ? several : [key]
+    this.#measure(record, key, () => caller.call(call, key, several).then(countLostLeases), loadedKeys)
   }
 
   #beginLong(call: LongCall): void {
@@ -257,7 +260,8 @@ class SteadyRun {
       this.#measure(record, 'its keys', () => caller.callLong(call))
   }
 
-  #measure(record: CallRecord, key: string, run: () => Promise<unknown>): void {
+  /** @param loadedKeys the keys that the call loads without the cluster if that does not answer in time */
+  #measure(record: CallRecord, key: string, run: () => Promise<unknown>, loadedKeys = [key]): void {
     const { time } = this.#cluster
     const begunMs = time.monotonicMs()
     record.begin()
@@ -265,7 +269,7 @@ class SteadyRun {
       () => {
         const tookMs = time.monotonicMs() - begunMs
         if (tookMs >= CACHE_TIMEOUT_MS && (this.#workload.plan?.obstacles?.cuts ?? 0) > 0)
-          this.#bypasses.set(key, (this.#bypasses.get(key) ?? 0) + 1)
+          for (const loaded of loadedKeys) this.#bypasses.set(loaded, (this.#bypasses.get(loaded) ?? 0) + 1)
         record.succeed(key, tookMs)
       },
       (error: unknown) => {
