@@ -17,7 +17,7 @@ export interface SharedChange extends Content {
 }
 
 export class SharedChanges {
-  /** The last change of each key, for each of the two kinds of streams, oldest first. */
+  /** The last change of each key, oldest first. Streams with and without `accept_lz4` have separate entries. */
   readonly #byKey = new Map<string, SharedChange>()
   #bytes = 0
 

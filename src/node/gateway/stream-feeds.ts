@@ -188,7 +188,7 @@ function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Prom
   return retrying(ports, RETRY, options.signal, () => ports.watch(name, { ...options, from }))
 }
 
-/** Must not read the change's cursor. That would encode a position for each partition, which the budget does not count. */
+/** Does not read the cursor of the change. That would encode all positions, which the budget does not count. */
 function queueChange(change: Change<RawValue>, acceptLz4: boolean, ports: FeedPorts): void {
   const { outbox, valueBytesMax } = ports
   const make: MakeReply = (keepsLz4) => watchReply(change, keepsLz4 ?? acceptLz4, valueBytesMax)
