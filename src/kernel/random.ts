@@ -25,6 +25,15 @@ export function randomHex(random: Random, digits: number): string {
   return text.slice(0, digits)
 }
 
+/** Shuffles the array in place (Fisher and Yates). */
+export function shuffled<T>(items: T[], random: Random): T[] {
+  for (let i = items.length - 1; i > 0; i--) {
+    const j = integerBetween(random, 0, i)
+    ;[items[i], items[j]] = [items[j] as T, items[i] as T]
+  }
+  return items
+}
+
 export class SeededRandom implements Random {
   readonly #state: Uint32Array = new Uint32Array(4)
 

@@ -23,7 +23,7 @@
  * probe timeout extends every running suspicion, and may void the current probe round (prober.ts).
  */
 
-import type { Random } from '../kernel/random.ts'
+import { type Random, shuffled } from '../kernel/random.ts'
 import {
   GOSSIP_MEMBERS_MAX,
   type GossipMessage,
@@ -40,7 +40,7 @@ import { MembershipCounters } from './membership-counters.ts'
 import type { MembershipOptions } from './options.ts'
 import { Outbox } from './outbox.ts'
 import { PendingPings } from './pending-pings.ts'
-import { Prober, shuffled } from './prober.ts'
+import { Prober } from './prober.ts'
 import { confirmationsExpected, Suspicion } from './suspicion.ts'
 
 /** A member is proven dead once this many different nodes report that their connection to it was refused. */

@@ -2,7 +2,7 @@
  * Collects the output of the state machine: effects of the current event, and updates that are disseminated over time.
  */
 
-import type { Random } from '../kernel/random.ts'
+import { type Random, shuffled } from '../kernel/random.ts'
 import {
   GOSSIP_UPDATES_MAX,
   type GossipMessage,
@@ -12,7 +12,6 @@ import {
 import { Dissemination, retransmitLimit } from './dissemination.ts'
 import type { MembershipEffect } from './events.ts'
 import type { MembershipOptions } from './options.ts'
-import { shuffled } from './prober.ts'
 
 /** Urgent updates are gossiped immediately, but at most once in this interval. */
 const URGENT_MS = 10

@@ -12,7 +12,7 @@
  * never detect a dead member.
  */
 
-import { integerBetween, type Random } from '../kernel/random.ts'
+import { type Random, shuffled } from '../kernel/random.ts'
 import { GrowingLimit } from '../kernel/timing/growing-limit.ts'
 import type { Awareness } from './awareness.ts'
 import type { Member } from './member-table.ts'
@@ -178,13 +178,4 @@ export class Prober {
 
 function isProbed({ state }: Member): boolean {
   return state.status === 'alive' || state.status === 'suspect'
-}
-
-/** Shuffles the array in place (Fisher and Yates). */
-export function shuffled<T>(items: T[], random: Random): T[] {
-  for (let i = items.length - 1; i > 0; i--) {
-    const j = integerBetween(random, 0, i)
-    ;[items[i], items[j]] = [items[j] as T, items[i] as T]
-  }
-  return items
 }

@@ -14,6 +14,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob/glob.ts'
 import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
+import { SeededRandom, shuffled } from '../../kernel/random.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from '../../replication/log/effects.ts'
 import type { Replicator } from '../../replication/replicator.ts'
@@ -45,8 +46,6 @@ const VALUES_BYTES_MAX = 256 * 1024
  * The most log records that all watches together read in one polling period, so that other requests are not held up.
  */
 const RECORDS_MAX = 5000
-/** An irrational step gives each watch all starting points, however many watches take turns. */
-const START_STEP = Math.SQRT1_2
 
 export interface WatchesPorts {
   readonly unacknowledged: UnacknowledgedChanges
@@ -98,8 +97,7 @@ export class Watches {
   #answerBytesTarget = 0
   #sectionCount = 0
   #changeCount = 0
-  /** Where in its list of partitions the last small answer began, from 0 to 1. */
-  #startShare = 0
+  readonly #random = new SeededRandom(0)
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
   /** The end of the backlog, and the topology, at the last poll. */
@@ -226,9 +224,9 @@ export class Watches {
     this.#changeCount = 0
     this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
-      const first = this.#firstIndex(request)
+      const order = this.#orderOfSmallAnswer(request)
       for (let step = 0; step < cursors.size; step++) {
-        const index = (first + step) % cursors.size
+        const index = order?.[step] ?? step
         if (changed?.has(cursors.partitionAt(index)) !== false) this.#advance(request, index)
       }
     } else {
@@ -241,13 +239,16 @@ export class Watches {
   }
 
   /**
-   * One busy partition could fill every small answer, so those begin at another partition each time. Other answers keep
-   * their order, because a changing start would make the partition right after a busy one wait for many answers.
+   * One busy partition could fill every small answer, so those read the partitions in a random order. Changing only the
+   * first partition would not do, because the one right after a busy partition would hardly ever come before it.
+   * @returns the indexes of the cursors, or undefined if the answer may have the full size
    */
-  #firstIndex({ cursors, bytesMax }: Request): number {
-    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER) return 0
-    this.#startShare = (this.#startShare + START_STEP) % 1
-    return Math.floor(this.#startShare * cursors.size)
+  #orderOfSmallAnswer({ cursors, bytesMax }: Request): number[] | undefined {
+    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER)
+      return undefined
+    const indexes = new Array<number>(cursors.size)
+    for (let index = 0; index < cursors.size; index++) indexes[index] = index
+    return shuffled(indexes, this.#random)
   }
 
   #advance(request: Request, index: number): void {

@@ -1,14 +1,16 @@
 /** Tests how the gRPC streams of Watch share the memory of a full node. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { partitionOf } from '../../../src/kernel/key.ts'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { Codec } from '../../../src/wire/operations.ts'
 import type { WatchReply } from '../../../src/wire/services/cache-streams.ts'
+import { CHANGE_OVERHEAD_BYTES } from '../../../src/wire/watching.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
-async function start() {
-  const cluster = await createTestCluster()
+async function start(options?: Parameters<typeof createTestCluster>[0]) {
+  const cluster = await createTestCluster(options)
   onTestFinished(() => cluster.close())
   const cache = await cluster.connect({ compression: false })
   const connections = budgetOf(cluster.time, { limitBytes: 256 * 2 ** 20, isReserveLow: () => true })
@@ -104,16 +106,21 @@ it('streams with a few changes leave most of the memory to a busy watch', async 
   expect(share.mock.calls.filter(([count]) => count < 6).length).toBeGreaterThan(0)
 })
 
-it('a busy partition does not keep small answers from showing the others', async () => {
-  const { cluster, connections, open, write } = await start()
+it('small answers show the partitions before and after a busy one equally soon', async () => {
+  const partitionCount = 256
+  const { cluster, connections, open, write } = await start({ nodes: 1, node: { partitionCount } })
   vi.spyOn(connections, 'messageBytesForEachOf').mockReturnValue(0)
   const connection = pausedConnection()
   const received = open('*', connection.take)
-  const others = keysOf('other:', 100)
-  await write(keysOf('{a}:', 1000), 10)
-  await write([...others, ...keysOf('{a}:more:', 1000)], 10)
+  const partitionOfKey = (key: string) => partitionOf(Buffer.from(key), 0, key.length, 0, partitionCount)
+  const keyByPartition = new Map(keysOf('quiet:', 3000).map((key) => [partitionOfKey(key), key]))
+  const quiet = [-1, 1].map((distance) => keyByPartition.get(partitionOfKey('{a}') + distance) as string)
+  await write(keysOf('{a}:', 2000), 10)
+  await write(quiet, 10)
+  const queuedCount = Math.ceil(connections.messageBytes / CHANGE_OVERHEAD_BYTES)
   connection.resume()
-  await cluster.time.advance(10_000)
-  expect(received).toHaveLength(2100)
-  expect(received.slice(-500).filter((key) => others.includes(key))).toEqual([])
+  await cluster.time.advance(20_000)
+  expect(received).toHaveLength(2002)
+  expect(queuedCount).toBeLessThan(1000)
+  for (const key of quiet) expect(received.indexOf(key)).toBeLessThan(queuedCount + 50)
 })

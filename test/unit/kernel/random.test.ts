@@ -1,5 +1,12 @@
 import { describe, expect, it } from 'vitest'
-import { integerBetween, type Random, randomHex, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import {
+  integerBetween,
+  type Random,
+  randomHex,
+  SeededRandom,
+  shuffled,
+  uniform,
+} from '../../../src/kernel/random.ts'
 
 const always = (value: number): Random => ({ uint32: () => value })
 
@@ -57,4 +64,15 @@ describe('helpers for random values', () => {
     expect(randomHex(always(0x1f), 3)).toBe('000')
     expect(randomHex(new SeededRandom(1), 32)).toMatch(/^[0-9a-f]{32}$/)
   })
+})
+
+it('shuffling keeps every item, and puts an item in every position about equally often', () => {
+  const random = new SeededRandom(1)
+  const places = [0, 0, 0, 0]
+  for (let i = 0; i < 4000; i++) {
+    const items = shuffled(['a', 'b', 'c', 'd'], random)
+    expect([...items].sort()).toEqual(['a', 'b', 'c', 'd'])
+    places[items.indexOf('a')] = (places[items.indexOf('a')] ?? 0) + 1
+  }
+  for (const count of places) expect(Math.abs(count - 1000)).toBeLessThan(120)
 })

@@ -1,11 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { SeededRandom } from '../../../src/kernel/random.ts'
 import { Awareness } from '../../../src/membership/awareness.ts'
 import { Dissemination, retransmitLimit } from '../../../src/membership/dissemination.ts'
 import { LoopLag } from '../../../src/membership/loop-lag.ts'
 import { MemberTable } from '../../../src/membership/member-table.ts'
 import { resolveMembershipOptions } from '../../../src/membership/options.ts'
-import { shuffled } from '../../../src/membership/prober.ts'
 import type { GossipUpdate } from '../../../src/wire/peers/gossip-frames.ts'
 
 const ALIVE = { counter: 1, status: 'alive', proven: false } as const
@@ -131,15 +129,4 @@ describe('the membership options', () => {
     expect(() => resolveMembershipOptions({ probeIntervalMs: Number.NaN })).toThrow(/probeIntervalMs/)
     expect(() => resolveMembershipOptions({ probeTimeoutMs: 500 })).toThrow(/below probeIntervalMs/)
   })
-})
-
-it('shuffling keeps every item, and puts an item in every position about equally often', () => {
-  const random = new SeededRandom(1)
-  const places = [0, 0, 0, 0]
-  for (let i = 0; i < 4000; i++) {
-    const items = shuffled(['a', 'b', 'c', 'd'], random)
-    expect([...items].sort()).toEqual(['a', 'b', 'c', 'd'])
-    places[items.indexOf('a')] = (places[items.indexOf('a')] ?? 0) + 1
-  }
-  for (const count of places) expect(Math.abs(count - 1000)).toBeLessThan(120)
 })
