@@ -7,6 +7,8 @@ import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Cache } from '../../../src/client/cache.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../../src/wire/frames.ts'
 import { say } from '../../chaos/say.ts'
 import { keysText } from '../../support/clients/encryption-keys.ts'
 import { type Crowd, type CrowdSetting, channelOf, describeCrowd, keysOf, REGION } from '../crowds/crowd.ts'
@@ -20,6 +22,7 @@ const EVICTED_EXTRA_BYTES = 48 * MB
 const SETTLE_MS = 2000
 /** The bystander's values are too large for the allowance of a connection. */
 const BYSTANDER_BYTES = 50_000
+const BYSTANDER_KEY = '{crowd}-bystander'
 
 /** The crowd has no keys for encryption, and its values must keep their size. */
 const AS_THEY_ARE = { compression: false, encryption: { keys: keysText('old'), enabled: false } } as const
@@ -40,13 +43,16 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   // The connections, and the backlog that watches need, take their room before the entries are counted. Each watcher
   // reads the log of all writes, so a single one stands in for the crowd during most of them.
   const isWatching = crowd.activity === 'watch'
+  const hasLargePages = scene.plan.valueBytes.some((bytes) => bytes > INLINE_VALUE_BYTES_MAX)
   if (isWatching) {
     await using _watch = await source.region(REGION).watch({ pattern: '{crowd}:*' })
     await pages.writeShareOfLimit(1 / 2)
+    if (hasLargePages) await fillBacklog(source, scene)
   }
   using members = startCrowd(crowd, scene)
   await nextMessage(members)
-  await pages.writeShareOfLimit(isWatching ? 1 / 64 : 1 / 2)
+  if (isWatching) await pages.writeShareOfLimit(1 / 64, hasLargePages ? { valueBytes: BYSTANDER_BYTES } : {})
+  else await pages.writeShareOfLimit(1 / 2)
   await sleep(SETTLE_MS)
   const before = await cache.stats()
 
@@ -78,6 +84,17 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
     for (const code of codes) refusals.count(Object.assign(new Error(code), { code }))
   }
   await source.region(REGION).mdelete(keysOf(crowd))
+}
+
+/**
+ * The backlog shares large values with their entries, so they leave its own memory unused. The bystander's writes would
+ * then fill it while the crowd runs, and evict entries on every node, whatever the crowd does.
+ */
+async function fillBacklog(source: Cache<Uint8Array>, { plan, refusals }: OperationContext): Promise<void> {
+  const value = randomBytes(BYSTANDER_BYTES)
+  // By default, the backlog takes at most an eighth of the limit.
+  for (let left = plan.limitBytes / 8; left > 0; left -= BYSTANDER_BYTES)
+    await refusals.tolerate(source.region(REGION).set(BYSTANDER_KEY, value))
 }
 
 function startCrowd(crowd: Crowd, { cluster, target }: OperationContext): ChildProcess & Disposable {
@@ -118,7 +135,7 @@ async function publish(
 /** Writes and reads at the crowd's primary until the crowd is done. @returns the longest time that this took */
 async function standBy(ended: Promise<unknown>, { cache, values }: OperationContext): Promise<number> {
   const region = cache.region(REGION)
-  const key = '{crowd}-bystander'
+  const key = BYSTANDER_KEY
   let waitMsMax = 0
   for (let revision = 1; (await Promise.race([ended, sleep(100)])) === undefined; revision++) {
     const beganMs = performance.now()
