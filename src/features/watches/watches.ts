@@ -42,6 +42,8 @@ const WAITING_MAX = 10_000
  */
 const ANSWER_BYTES_TARGET = 128 * 1024
 const VALUES_BYTES_MAX = 256 * 1024
+/** From this limit of a client on, an answer has room for about as many small changes as the target allows. */
+const AMPLE_BYTES_MIN = 2 * 1024 * 1024
 /**
  * The most log records that all watches together read in one polling period, so that other requests are not held up.
  */
@@ -244,8 +246,7 @@ export class Watches {
    * @returns the indexes of the cursors, or undefined if the answer may have the full size
    */
   #orderOfSmallAnswer({ cursors, bytesMax }: Request): number[] | undefined {
-    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax === Number.MAX_SAFE_INTEGER)
-      return undefined
+    if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax >= AMPLE_BYTES_MIN) return undefined
     const indexes = new Array<number>(cursors.size)
     for (let index = 0; index < cursors.size; index++) indexes[index] = index
     return shuffled(indexes, this.#random)

@@ -68,6 +68,8 @@ interface Queued {
 export class Outbox implements Holder {
   /** The size of the reply that the connection has not taken yet, unless another stream holds that reply. */
   heldBytes = 0
+  /** The part of each reply's bytes that stands for the node's own objects, and not for its key and value. */
+  objectBytes = 0
   readonly awaitsPeer = true
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
@@ -113,7 +115,12 @@ export class Outbox implements Holder {
     const { budget } = this.#share
     const hasMemory = budget.messageBytes < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
-    if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
+    if (hasMemory && mayQueue) {
+      // The objects of a small change take five times its size. They may use half of the budget before they shorten the
+      // queue, because changes that have to wait in the backlog can be overwritten there.
+      const isAmple = budget.messageBytes < budget.messageBytesMax / 2
+      return this.#bytes - (isAmple ? this.#queue.length * this.objectBytes : 0) >= STREAM_BYTES_MAX
+    }
     const sendingBytes = storedBytes(this.#sending)
     const isWaiting = sendingBytes > 0 || this.#state === 'awaiting-room'
     const lagChecks = budget.messageBytes < 2 * budget.replyBytesMax ? LAG_CHECKS : LAG_CHECKS_MIN

@@ -161,6 +161,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   const { outbox, options, scheduler } = ports
   const name = nameOrPattern(request.key, request.pattern, 'Watch needs a key or a pattern')
   const from = request.cursor
+  outbox.objectBytes = CHANGE_OVERHEAD_BYTES
   let changes = await ports.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {

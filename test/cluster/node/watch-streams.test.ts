@@ -84,6 +84,21 @@ it.each([
   },
 )
 
+it('a paused watch queues a mebibyte of small changes, unless that takes over half of the budget', async () => {
+  const { connections, open, write } = await start({ nodes: 1 })
+  const budget = vi.spyOn(connections, 'messageBytesMax', 'get').mockReturnValue(12 * 2 ** 20)
+  vi.spyOn(connections, 'messageBytesForEachOf').mockReturnValue(20_000)
+  open('{a}:*', pausedConnection().take)
+  await write(keysOf('{a}:', 5000), 50)
+  const firstBytes = connections.messageBytes
+  expect(firstBytes / CHANGE_OVERHEAD_BYTES).toBeGreaterThan(3000)
+
+  budget.mockReturnValue(2 * firstBytes)
+  open('{b}:*', pausedConnection().take)
+  await write(keysOf('{b}:', 5000), 50)
+  expect((connections.messageBytes - firstBytes) / 2 ** 20).toBeCloseTo(1, 1)
+})
+
 it('idle streams do not shrink the answers of a busy watch', async () => {
   const { connections, open, write } = await start()
   for (let left = 50; left > 0; left--) open('other:*')
@@ -115,12 +130,12 @@ it('small answers show the partitions before and after a busy one equally soon',
   const partitionOfKey = (key: string) => partitionOf(Buffer.from(key), 0, key.length, 0, partitionCount)
   const keyByPartition = new Map(keysOf('quiet:', 3000).map((key) => [partitionOfKey(key), key]))
   const quiet = [-1, 1].map((distance) => keyByPartition.get(partitionOfKey('{a}') + distance) as string)
-  await write(keysOf('{a}:', 2000), 10)
+  await write(keysOf('{a}:', 5000), 10)
   await write(quiet, 10)
-  const queuedCount = Math.ceil(connections.messageBytes / CHANGE_OVERHEAD_BYTES)
   connection.resume()
   await cluster.time.advance(20_000)
-  expect(received).toHaveLength(2002)
-  expect(queuedCount).toBeLessThan(1000)
-  for (const key of quiet) expect(received.indexOf(key)).toBeLessThan(queuedCount + 50)
+  expect(received).toHaveLength(5002)
+  const [before = 0, after = 0] = quiet.map((key) => received.indexOf(key))
+  expect(Math.abs(after - before)).toBeLessThan(50)
+  expect(before).toBeLessThan(4000)
 })
