@@ -21,13 +21,34 @@ export interface WatchedLogs extends CursorScope {
   readonly partitionCount: number
 }
 
-/** Returns the cursor for the positions at the time of the snapshot. */
-export type PositionSnapshot = () => string
-
 interface Recording {
+  readonly logs: WatchedLogs
   readonly base: readonly number[]
   /** For each step, the offset of its position in `base`, and the new `epoch` and `next`. */
   readonly steps: number[]
+}
+
+/** The positions of a watch at one moment. */
+export class PositionSnapshot {
+  readonly #recording: Recording
+  readonly #stepsEnd: number
+
+  constructor(recording: Recording) {
+    this.#recording = recording
+    this.#stepsEnd = recording.steps.length
+  }
+
+  /** Each read encodes all positions anew. */
+  get cursor(): string {
+    const { logs, base, steps } = this.#recording
+    const numbers = base.slice()
+    for (let step = 0; step < this.#stepsEnd; step += WIDTH) {
+      const at = steps[step] ?? 0
+      numbers[at] = steps[step + 1] ?? 0
+      numbers[at + 1] = steps[step + 2] ?? 0
+    }
+    return encodeCursor(logs, knownPositions(numbers, logs))
+  }
 }
 
 export class PositionHistory {
@@ -70,19 +91,8 @@ export class PositionHistory {
   }
 
   snapshot(): PositionSnapshot {
-    this.#recording ??= { base: this.#numbers.slice(), steps: [] }
-    const { logs } = this
-    const { base, steps } = this.#recording
-    const stepsEnd = steps.length
-    return () => {
-      const numbers = base.slice()
-      for (let step = 0; step < stepsEnd; step += WIDTH) {
-        const at = steps[step] ?? 0
-        numbers[at] = steps[step + 1] ?? 0
-        numbers[at + 1] = steps[step + 2] ?? 0
-      }
-      return encodeCursor(logs, knownPositions(numbers, logs))
-    }
+    this.#recording ??= { logs: this.logs, base: this.#numbers.slice(), steps: [] }
+    return new PositionSnapshot(this.#recording)
   }
 }
 

@@ -113,7 +113,13 @@ export class OpenWatch implements Watch {
   }
 
   get cursor(): string {
-    return this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions() : this.#history.snapshot()()
+    const isBehind = this.#closed || this.#unreadChanges.length > 0
+    return (isBehind ? this.#readPositions : this.#history.snapshot()).cursor
+  }
+
+  /** The positions after the last change that was read. They take far less memory than that change or its cursor. */
+  get readPositions(): PositionSnapshot {
+    return this.#readPositions
   }
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
@@ -273,7 +279,10 @@ export class OpenWatch implements Watch {
   #addChange(fields: ChangeWithoutCursor, bytes: number): void {
     if (this.#closed) return
     const after = this.#history.snapshot()
-    const change = Object.defineProperty(fields, 'cursor', { enumerable: true, get: after }) as Change
+    const change = Object.defineProperty(fields, 'cursor', {
+      enumerable: true,
+      get: () => after.cursor,
+    }) as Change
     const reader = this.#readers.shift()
     if (reader === undefined) {
       this.#unreadChanges.push({ change, after, bytes })

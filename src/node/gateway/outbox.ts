@@ -56,20 +56,20 @@ interface Position {
   readonly cursor: string
 }
 
-interface Queued {
+export interface Queued {
+  /** Builds the reply, and must not throw. */
   readonly make: MakeReply
-  /** The size of the reply once it is built. */
-  readonly builtBytes: number
   readonly content: Content
+  /** How much larger the value becomes when `make` decompresses it. */
+  readonly growthBytes: number
   readonly isShared: boolean
-  readonly position: Position | undefined
+  /** Needed for a shared change, because each stream sends it with its own cursor. */
+  readonly position?: Position
 }
 
 export class Outbox implements Holder {
   /** The size of the reply that the connection has not taken yet, unless another stream holds that reply. */
   heldBytes = 0
-  /** The part of each reply's bytes that stands for the node's own objects, and not for its key and value. */
-  objectBytes = 0
   readonly awaitsPeer = true
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
@@ -115,12 +115,7 @@ export class Outbox implements Holder {
     const { budget } = this.#share
     const hasMemory = budget.messageBytes < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
-    if (hasMemory && mayQueue) {
-      // The objects of a small change take five times its size. They may use half of the budget before they shorten the
-      // queue, because changes that have to wait in the backlog can be overwritten there.
-      const isAmple = budget.messageBytes < budget.messageBytesMax / 2
-      return this.#bytes - (isAmple ? this.#queue.length * this.objectBytes : 0) >= STREAM_BYTES_MAX
-    }
+    if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
     const sendingBytes = storedBytes(this.#sending)
     const isWaiting = sendingBytes > 0 || this.#state === 'awaiting-room'
     const lagChecks = budget.messageBytes < 2 * budget.replyBytesMax ? LAG_CHECKS : LAG_CHECKS_MIN
@@ -135,23 +130,16 @@ export class Outbox implements Holder {
     if (this.#state === 'awaiting-room') this.#sendNext()
   }
 
-  /**
-   * @param make must not throw
-   * @param growthBytes how much larger the value becomes when `make` decompresses it
-   * @param position needed for a shared change, because each stream sends it with its own cursor
-   */
-  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0, position?: Position): void {
-    if (this.#state === 'closed') return
+  add(make: MakeReply, contentOrBytes: Content | number = 0, growthBytes = 0): void {
     const isShared = typeof contentOrBytes !== 'number'
     const content = isShared ? contentOrBytes : { bytes: contentOrBytes, queueCount: 0 }
-    this.#queue.push({
-      make,
-      builtBytes: REPLY_OVERHEAD_BYTES + content.bytes + growthBytes,
-      content,
-      isShared,
-      position,
-    })
-    this.#count(content, 1)
+    this.queue({ make, content, growthBytes, isShared })
+  }
+
+  queue(reply: Queued): void {
+    if (this.#state === 'closed') return
+    this.#queue.push(reply)
+    this.#count(reply.content, 1)
     if (this.#state === 'idle') this.#sendNext()
   }
 
@@ -202,7 +190,7 @@ export class Outbox implements Holder {
     if (next === undefined) this.#state = 'idle'
     else if (heldBytes > ALLOWANCE_BYTES && !this.#share.mayGrow()) {
       this.#state = 'awaiting-room'
-      if (this.#pieces === undefined) this.#beginPieces(next.make, expandedBytes(next))?.proceed()
+      if (this.#pieces === undefined) this.#beginPieces(next.make.bind(next), expandedBytes(next))?.proceed()
     } else {
       this.#takeFromQueue(next, heldBytes)
       if (this.#pieces?.hasBegun) this.#pieces.sendRest()
@@ -211,11 +199,11 @@ export class Outbox implements Holder {
   }
 
   #sendWhole(next: Queued): void {
-    const { make, content, isShared, position } = next
+    const { content, isShared, position } = next
     this.#pieces?.stop()
     this.#pieces = undefined
     const shared = content.sending?.reply
-    const reply = shared && position ? { ...shared, cursor: position.cursor } : (shared ?? make())
+    const reply = shared && position ? { ...shared, cursor: position.cursor } : (shared ?? next.make())
     const mayFree = expandedBytes(next) > WRITE_BYTES_MAX
     if (isShared || mayFree) content.sending ??= { reply, parts: undefined, senders: new Set(), mayFree }
     const { sending } = content
@@ -250,9 +238,10 @@ export class Outbox implements Holder {
   }
 
   /** A full connection gets no reply for free, because TLS may keep an encrypted copy for it. */
-  #bytesToHold({ builtBytes, content }: Queued): number {
-    const isShared = builtBytes > ALLOWANCE_BYTES && content.sending && !this.#pieces?.hasBegun
-    return isShared && !this.#share.connection?.isFull() ? 0 : builtBytes
+  #bytesToHold(next: Queued): number {
+    const bytes = builtBytes(next)
+    const isShared = bytes > ALLOWANCE_BYTES && next.content.sending && !this.#pieces?.hasBegun
+    return isShared && !this.#share.connection?.isFull() ? 0 : bytes
   }
 
   /** Gives up the reply that was being sent. If other streams still send it, the first of them holds it from now on. */
@@ -264,7 +253,7 @@ export class Outbox implements Holder {
     if (sent === undefined || !sending?.senders.delete(this)) return
     if (this.#state === 'closed') sending.mayFree = false
     const [heir] = sending.senders
-    if (heir !== undefined) heir.#hold(sent.builtBytes)
+    if (heir !== undefined) heir.#hold(builtBytes(sent))
     else {
       sent.content.sending = undefined
       // The reply for a damaged value is a gap, which has no data of its own.
@@ -293,7 +282,11 @@ function storedBytes(queued: Queued | undefined): number {
   return queued === undefined ? 0 : REPLY_OVERHEAD_BYTES + queued.content.bytes
 }
 
+function builtBytes(queued: Queued): number {
+  return storedBytes(queued) + queued.growthBytes
+}
+
 /** Returns the size of the reply if its value must be decompressed, and otherwise 0. */
 function expandedBytes(queued: Queued): number {
-  return queued.builtBytes > storedBytes(queued) ? queued.builtBytes : 0
+  return queued.growthBytes > 0 ? builtBytes(queued) : 0
 }

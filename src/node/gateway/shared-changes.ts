@@ -4,7 +4,6 @@
  */
 
 import type { RawValue } from '../../client/codecs/raw-value.ts'
-import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
 import type { Content } from './outbox.ts'
 
 /** The watchers of a key get its change at about the same time, so a short memory is enough. */
@@ -28,7 +27,7 @@ export class SharedChanges {
     const last = this.#byKey.get(key)
     if (last?.value.codec === value.codec && Buffer.compare(last.value.bytes, value.bytes) === 0) return last
     if (last !== undefined) this.#forget(key, last)
-    const change = { value, bytes: key.length + value.bytes.length + CHANGE_OVERHEAD_BYTES, queueCount: 0 }
+    const change = { value, bytes: key.length + value.bytes.length, queueCount: 0 }
     this.#byKey.set(key, change)
     this.#bytes += ENTRY_BYTES + change.bytes
     for (const [oldestKey, oldest] of this.#byKey) {

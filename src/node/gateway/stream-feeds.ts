@@ -14,20 +14,16 @@ import type { RawValue } from '../../client/codecs/raw-value.ts'
 import { SharedSubscription, type SharingSubscriber } from '../../client/messages/shared-subscription.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
 import type { WatchOptions } from '../../client/options/methods.ts'
-import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watches/watch.ts'
+import type { KeyPattern, OpenWatch, Watch } from '../../client/watches/watch.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { ALLOWANCE_BYTES } from '../../kernel/memory/connection-budget.ts'
-import { freeBytes } from '../../kernel/memory/free-buffer.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Retry, retrying } from '../../kernel/timing/retrying.ts'
 import { within } from '../../kernel/timing/sleep.ts'
-import type { ValueMessage } from '../../wire/services/cache-service.ts'
-import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/services/cache-streams.ts'
-import { CHANGE_OVERHEAD_BYTES } from '../../wire/watching.ts'
+import type { StreamRequests } from '../../wire/services/cache-streams.ts'
 import type { Content, Outbox } from './outbox.ts'
-import type { MakeReply } from './piecewise-reply.ts'
+import { QueuedChange, type WatchStream } from './queued-change.ts'
 import type { SharedChanges } from './shared-changes.ts'
-import { messageBytes, valueMessage } from './value-message.ts'
+import { growthBytes, tryValueMessage } from './value-message.ts'
 
 export interface FeedPorts {
   readonly client: CacheClient<RawValue>
@@ -55,13 +51,6 @@ type Feeds = {
 export const FEEDS: Feeds = { subscribe, watch }
 
 const RETRY: Retry = { firstMs: 20, maxMs: 1000, goesOn: ({ retryable }) => retryable }
-
-const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTypeName>> = {
-  set: 'CHANGE_SET',
-  delete: 'CHANGE_DELETE',
-  expire: 'CHANGE_EXPIRE',
-  evict: 'CHANGE_EVICT',
-}
 
 interface Subscriber extends SharingSubscriber {
   readonly acceptsLz4: boolean
@@ -158,19 +147,19 @@ function deliverer(
  * empty. During that pause, new changes stay in the logs of the nodes.
  */
 async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promise<void> {
-  const { outbox, options, scheduler } = ports
+  const { outbox, options, scheduler, valueBytesMax, sharedChanges } = ports
+  const stream: WatchStream = { acceptLz4: request.acceptLz4, valueBytesMax, sharedChanges }
   const name = nameOrPattern(request.key, request.pattern, 'Watch needs a key or a pattern')
   const from = request.cursor
-  outbox.objectBytes = CHANGE_OVERHEAD_BYTES
   let changes = await ports.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {
-    // The stream must fail if a node refuses the watch. Only the internal type OpenWatch has a callback for that. The
-    // cast is safe, because every watch is an OpenWatch.
-    ;(changes as OpenWatch).onPermissionDenied = ports.fail
+    // The cast is safe, because every watch is an OpenWatch.
+    const openWatch = changes as OpenWatch
+    openWatch.onPermissionDenied = ports.fail
     let isPausing = false
     for await (const change of changes) {
-      queueChange(change, request.acceptLz4, ports)
+      outbox.queue(new QueuedChange(change, openWatch.readPositions, stream))
       if (isPausing || !outbox.isFull) continue
       isPausing = true
       // Close the watch only after the changes already received are queued. A cursor in the middle of an atomic group
@@ -187,54 +176,6 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
 function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Promise<Watch<RawValue>> {
   const { options } = ports
   return retrying(ports, RETRY, options.signal, () => ports.watch(name, { ...options, from }))
-}
-
-/** Does not read the cursor of the change. That would encode all positions, which the budget does not count. */
-function queueChange(change: Change<RawValue>, acceptLz4: boolean, ports: FeedPorts): void {
-  const { outbox, valueBytesMax } = ports
-  const make: MakeReply = (keepsLz4) => watchReply(change, keepsLz4 ?? acceptLz4, valueBytesMax)
-  const keyBytes = CHANGE_OVERHEAD_BYTES + (change.type === 'missed' ? 0 : change.key.length)
-  if (change.type !== 'set' || change.value === undefined) {
-    outbox.add(make, keyBytes)
-    return
-  }
-  const growth = growthBytes(change.value, acceptLz4, valueBytesMax)
-  if (change.value.bytes.length + growth <= ALLOWANCE_BYTES) {
-    outbox.add(make, keyBytes + change.value.bytes.length, growth)
-    return
-  }
-  const shared = ports.sharedChanges.share(change.key, change.value, acceptLz4)
-  // Drop this watch's copy of the value, because the budget counts only one.
-  if (shared.value !== change.value) freeBytes(change.value.bytes)
-  outbox.add(make, shared, growth, Object.assign(change, { value: shared.value }))
-}
-
-function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {
-  const { cursor } = change
-  if (change.type === 'missed') return { gap: {}, cursor }
-  const typeAndKey = { type: CHANGE_TYPES[change.type], key: change.key }
-  if (change.type !== 'set' || change.value === undefined) return { change: typeAndKey, cursor }
-  const value = tryValueMessage(change.value, acceptLz4, valueBytesMax)
-  return value === undefined ? { gap: {}, cursor } : { change: { ...typeAndKey, value }, cursor }
-}
-
-/** Returns undefined for a value that cannot be converted, because one writer's bad value must not end the stream. */
-function tryValueMessage(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): ValueMessage | undefined {
-  try {
-    return valueMessage(raw, acceptLz4, valueBytesMax)
-  } catch {
-    return undefined
-  }
-}
-
-/** Returns how many bytes decompression adds. A value that `tryValueMessage` cannot convert adds none. */
-function growthBytes(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): number {
-  try {
-    const bytes = messageBytes(raw, acceptLz4)
-    return bytes > valueBytesMax ? 0 : Math.max(0, bytes - raw.bytes.length)
-  } catch {
-    return 0
-  }
 }
 
 function nameOrPattern(

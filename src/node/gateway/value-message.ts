@@ -84,3 +84,26 @@ export function rateLimitReply({
 }: RateLimitResult): RateLimitReply {
   return { allowed, remaining, resetAtMs: resetAt, retryAfterMs }
 }
+
+/** Returns undefined for a value that cannot be converted, because one writer's bad value must not end the stream. */
+export function tryValueMessage(
+  raw: RawValue,
+  acceptLz4: boolean,
+  valueBytesMax: number,
+): ValueMessage | undefined {
+  try {
+    return valueMessage(raw, acceptLz4, valueBytesMax)
+  } catch {
+    return undefined
+  }
+}
+
+/** Returns how many bytes decompression adds. A value that `tryValueMessage` cannot convert adds none. */
+export function growthBytes(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): number {
+  try {
+    const bytes = messageBytes(raw, acceptLz4)
+    return bytes > valueBytesMax ? 0 : Math.max(0, bytes - raw.bytes.length)
+  } catch {
+    return 0
+  }
+}

@@ -3,10 +3,10 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { partitionOf } from '../../../src/kernel/key.ts'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
+import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { Codec } from '../../../src/wire/operations.ts'
 import type { WatchReply } from '../../../src/wire/services/cache-streams.ts'
-import { CHANGE_OVERHEAD_BYTES } from '../../../src/wire/watching.ts'
 import { budgetOf } from '../../support/replicas/connection-budget.ts'
 
 async function start(options?: Parameters<typeof createTestCluster>[0]) {
@@ -45,7 +45,7 @@ async function start(options?: Parameters<typeof createTestCluster>[0]) {
     await cluster.run(cache.mset(keys.map((key) => [key, value] as const)))
     await cluster.time.advance(1500)
   }
-  return { cluster, connections, open, write }
+  return { cluster, cache, connections, streams, open, write }
 }
 
 function pausedConnection() {
@@ -84,19 +84,47 @@ it.each([
   },
 )
 
-it('a paused watch queues a mebibyte of small changes, unless that takes over half of the budget', async () => {
+it('ten paused watches each queue 3,000 small changes, and leave room for the messages of subscribers', async () => {
   const { connections, open, write } = await start({ nodes: 1 })
-  const budget = vi.spyOn(connections, 'messageBytesMax', 'get').mockReturnValue(12 * 2 ** 20)
-  vi.spyOn(connections, 'messageBytesForEachOf').mockReturnValue(20_000)
-  open('{a}:*', pausedConnection().take)
-  await write(keysOf('{a}:', 5000), 50)
-  const firstBytes = connections.messageBytes
-  expect(firstBytes / CHANGE_OVERHEAD_BYTES).toBeGreaterThan(3000)
+  vi.spyOn(connections, 'messageBytesMax', 'get').mockReturnValue(connections.replyBytesMax)
+  const { take } = pausedConnection()
+  for (let left = 10; left > 0; left--) open('{a}:*', take)
+  const queue = vi.spyOn(Outbox.prototype, 'queue')
+  onTestFinished(() => queue.mockRestore())
+  await write(keysOf('{a}:', 3000), 50)
+  expect(queue).toHaveBeenCalledTimes(30_000)
+  expect(connections.messageBytes).toBeLessThan(0.6 * connections.messageBytesMax)
+})
 
-  budget.mockReturnValue(2 * firstBytes)
-  open('{b}:*', pausedConnection().take)
-  await write(keysOf('{b}:', 5000), 50)
-  expect((connections.messageBytes - firstBytes) / 2 ** 20).toBeCloseTo(1, 1)
+it('a change that has waited keeps its bytes, and its cursor resumes right after it', async () => {
+  const { cluster, cache, streams } = await start()
+  const { take, resume } = pausedConnection()
+  const replies: WatchReply[] = []
+  const send = (reply: WatchReply, onSent: () => void) => replies.push(reply) && take(onSent)
+  const request = { region: '', pattern: '{a}:*', cursor: '', acceptLz4: false }
+  const call = { signal: new AbortController().signal, send }
+  streams.serve('watch', request, call as never, { address: 'caller' } as never).catch(() => {})
+  await cluster.time.advance(100)
+  const values = [0, 1, 256, 2048, 2049, 16_000, 17_000].map((length) =>
+    Uint8Array.from({ length }, (_, at) => at),
+  )
+  await cluster.run(
+    cache.mset(values.map((bytes, at) => [`{a}:${at}`, { codec: Codec.bytes, bytes }] as const)),
+  )
+  await cluster.run(cache.delete('{a}:0'))
+  await cluster.time.advance(100)
+  resume()
+  await cluster.time.advance(100)
+
+  const changes = replies.flatMap((reply) => ('change' in reply ? reply.change : []))
+  expect(changes.map(({ value }) => value && Uint8Array.from(value.data))).toEqual([...values, undefined])
+  for (const [at, { key }] of changes.entries()) {
+    const resumed = await cluster.run(
+      cache.watch({ pattern: '{a}:*' }, { from: replies[at]?.cursor as string }),
+    )
+    expect((await cluster.run(resumed[Symbol.asyncIterator]().next())).value).toMatchObject({ key })
+    await resumed.close()
+  }
 })
 
 it('idle streams do not shrink the answers of a busy watch', async () => {

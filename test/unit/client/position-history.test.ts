@@ -26,7 +26,7 @@ it('a snapshot keeps the positions of its moment, however many steps follow', ()
       if (!takesSnapshot) continue
       const snapshot = history.snapshot()
       const expected = new Set([...model.values()].map((one) => ({ ...one, record: 0 })))
-      checks.push(() => expect(new Set(decodeCursor(snapshot(), LOGS))).toEqual(expected))
+      checks.push(() => expect(new Set(decodeCursor(snapshot.cursor, LOGS))).toEqual(expected))
     }
     for (const check of checks) check()
   })

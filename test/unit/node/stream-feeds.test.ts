@@ -70,6 +70,19 @@ const rawOf = (fill: number, form: Form = 'small block') =>
     ? new RawValue(Codec.bytes, dataFor(fill, form))
     : new RawValue(Codec.bytes | Codec.lz4, new Uint8Array(compress(dataFor(fill, form)) as Uint8Array))
 
+/** Returns a watch that delivers these changes. Each stands for its own positions, because it has a cursor. */
+function watchOf(changes: readonly object[]) {
+  return {
+    readPositions: {},
+    *[Symbol.iterator]() {
+      for (const change of changes) {
+        this.readPositions = change
+        yield change
+      }
+    },
+  }
+}
+
 /** Starts a watcher that reads its own copy of each change. Its connection takes a reply only at a call of `take`. */
 function watcherOf(
   name: string,
@@ -98,7 +111,7 @@ function watcherOf(
   const fed = FEEDS.watch(
     { region: '', pattern: '*', cursor: '', acceptLz4 },
     {
-      ...portsWith(async () => changes),
+      ...portsWith(async () => watchOf(changes)),
       outbox: new Outbox(send, node.budget.open(name), () => {}),
       sharedChanges: node.sharedChanges,
       options: { signal: AbortSignal.abort() },
@@ -170,7 +183,11 @@ it.for([false, true])(
       budgetOf().open('paused'),
       () => {},
     )
-    const ports = { ...portsWith(async () => changes), outbox, options: { signal: AbortSignal.abort() } }
+    const ports = {
+      ...portsWith(async () => watchOf(changes)),
+      outbox,
+      options: { signal: AbortSignal.abort() },
+    }
     const fed = FEEDS.watch(
       { region: '', key: 'k', cursor: '', acceptLz4 },
       { ...ports, valueBytesMax: VALUE_BYTES },
@@ -193,7 +210,11 @@ it('a watcher gets a change whose value was too large to be included, and encode
     budgetOf().open('reader'),
     () => {},
   )
-  const ports = { ...portsWith(async () => changes), outbox, options: { signal: AbortSignal.abort() } }
+  const ports = {
+    ...portsWith(async () => watchOf(changes)),
+    outbox,
+    options: { signal: AbortSignal.abort() },
+  }
   await FEEDS.watch(
     { region: '', key: 'k', cursor: '', acceptLz4: false },
     { ...ports, valueBytesMax: VALUE_BYTES },
