@@ -135,6 +135,8 @@ export class ConnectionBudget {
   heldBytes = 0
   /** The bytes of published messages and of changes that wait for their receivers. */
   messageBytes = 0
+  /** The part of `messageBytes` that the streams of Watch hold. */
+  changeBytes = 0
   /** The size of the replies that wait for plain gRPC streams. Here, a message counts for each of its streams. */
   replyBytes = 0
   connectionCount = 0

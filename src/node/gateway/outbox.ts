@@ -24,6 +24,8 @@ import { type MakeReply, PiecewiseReply, WRITE_BYTES_MAX } from './piecewise-rep
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
 const STREAM_BYTES_GUARANTEED = 32 * 1024
+/** Subscribers have this much room beside the watches, because a watch can pause where a subscriber loses messages. */
+const BESIDE_WATCHES_BYTES = 4 * 1024 * 1024
 /** Streams take turns for room in the budget, so a short burst can queue up even for a reader that keeps pace. */
 const REPLIES_GUARANTEED = 3
 /**
@@ -70,6 +72,8 @@ export interface Queued {
 export class Outbox implements Holder {
   /** The size of the reply that the connection has not taken yet, unless another stream holds that reply. */
   heldBytes = 0
+  /** Whether the replies are changes. Set it before the first one is queued. */
+  isWatch = false
   readonly awaitsPeer = true
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
@@ -113,7 +117,8 @@ export class Outbox implements Holder {
 
   #isAtLimit(): boolean {
     const { budget } = this.#share
-    const hasMemory = budget.messageBytes < budget.messageBytesMax
+    const ignoredBytes = this.isWatch ? 0 : Math.min(budget.changeBytes, BESIDE_WATCHES_BYTES)
+    const hasMemory = budget.messageBytes - ignoredBytes < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
     if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
     const sendingBytes = storedBytes(this.#sending)
@@ -269,7 +274,9 @@ export class Outbox implements Holder {
     const bytes = change * (REPLY_OVERHEAD_BYTES + content.bytes)
     this.#bytes += bytes
     budget.replyBytes += bytes
-    budget.messageBytes += change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))
+    const ownBytes = change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))
+    budget.messageBytes += ownBytes
+    if (this.isWatch) budget.changeBytes += ownBytes
   }
 
   #hold(bytes: number): void {

@@ -96,6 +96,18 @@ it('ten paused watches each queue 3,000 small changes, and leave room for the me
   expect(connections.messageBytes).toBeLessThan(0.6 * connections.messageBytesMax)
 })
 
+it('paused watches that have spent the budget for messages leave a subscriber its whole queue', async () => {
+  const { connections, open, write } = await start({ nodes: 1 })
+  const { take } = pausedConnection()
+  for (let left = 12; left > 0; left--) open('{a}:*', take)
+  await write(keysOf('{a}:', 200), 10_000)
+  expect(connections.messageBytes).toBeGreaterThan(connections.messageBytesMax)
+  const subscriber = new Outbox(vi.fn(), connections.open('subscriber'), vi.fn())
+  let queuedCount = 0
+  for (; !subscriber.isFull; queuedCount++) subscriber.add(() => ({ gap: {} }), 1024 - 256)
+  expect(queuedCount).toBe(1024)
+})
+
 it('a change that has waited keeps its bytes, and its cursor resumes right after it', async () => {
   const { cluster, cache, streams } = await start()
   const { take, resume } = pausedConnection()
