@@ -134,7 +134,7 @@ export class MessageOutbox implements Holder {
 
   #bytesMax(): number {
     const { budget } = this.#share
-    if (budget.messageBytes <= budget.messageBytesMax) return OUTBOX_BYTES_MAX
+    if (budget.publishedBytes <= budget.messageBytesMax) return OUTBOX_BYTES_MAX
     return this.#isBlocked && budget.isOverdrawn ? ALLOWANCE_BYTES : GUARANTEED_BYTES
   }
 

@@ -170,7 +170,15 @@ export class ConnectionBudget {
     this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
   }
 
-  /** How many bytes of messages may wait for all clients together. */
+  /** The part of `messageBytes` that waits for subscribers. */
+  get publishedBytes(): number {
+    return this.messageBytes - this.changeBytes
+  }
+
+  /**
+   * How many bytes of published messages may wait for all clients together, and as many of changes. The two count
+   * separately, because a few paused watchers would otherwise make every subscriber lose its bursts.
+   */
   get messageBytesMax(): number {
     return this.#isMemoryShort ? FLOOR_BYTES : this.replyBytesMax
   }

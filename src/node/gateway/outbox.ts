@@ -24,8 +24,6 @@ import { type MakeReply, PiecewiseReply, WRITE_BYTES_MAX } from './piecewise-rep
 const STREAM_BYTES_MAX = 1024 * 1024
 /** The limit of a stream while the messages of all clients, or the replies of all streams, are at their limit. */
 const STREAM_BYTES_GUARANTEED = 32 * 1024
-/** Subscribers have this much room beside the watches, because a watch can pause where a subscriber loses messages. */
-const BESIDE_WATCHES_BYTES = 4 * 1024 * 1024
 /** Streams take turns for room in the budget, so a short burst can queue up even for a reader that keeps pace. */
 const REPLIES_GUARANTEED = 3
 /**
@@ -117,8 +115,7 @@ export class Outbox implements Holder {
 
   #isAtLimit(): boolean {
     const { budget } = this.#share
-    const ignoredBytes = this.isWatch ? 0 : Math.min(budget.changeBytes, BESIDE_WATCHES_BYTES)
-    const hasMemory = budget.messageBytes - ignoredBytes < budget.messageBytesMax
+    const hasMemory = (this.isWatch ? budget.changeBytes : budget.publishedBytes) < budget.messageBytesMax
     const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
     if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
     const sendingBytes = storedBytes(this.#sending)

@@ -112,3 +112,14 @@ it('a client is notified of a lost message, even if no further message is publis
   const r = new ByteReader(client.sent[0] as Uint8Array)
   expect([r.uint8(), r.varint(), r.varint(), r.remaining]).toEqual([expect.any(Number), 7, 1, 0])
 })
+
+it('the changes that wait for paused watchers take no room from a subscriber', () => {
+  const { budget, publish } = nodeWith(true)
+  const client = new Client(budget)
+  budget.changeBytes = 2 * budget.messageBytesMax
+  budget.messageBytes = budget.changeBytes
+  publish([client], new Uint8Array(200_000))
+  client.endTurn()
+  expect(client.subscription.lost).toBe(0)
+  expect(Buffer.concat(client.sent).length).toBeGreaterThan(200_000)
+})
