@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { codeOf } from '../../harness/dist.ts'
 import { atOnce } from '../operations/operation.ts'
-import { type CrowdSetting, isPlain } from './crowd.ts'
+import { type CrowdSetting, isPlain, keysOf } from './crowd.ts'
 import { clientsOf, plainCallersOf } from './members.ts'
 
 const JOINING_MAX = 10
@@ -22,6 +22,8 @@ const RUN_MS = 100
 const SLOW_BEGINNING_MAX = 128
 /** Listeners are done when nothing has arrived for this long. */
 const QUIET_MS = 1000
+/** Watchers that still lack changes wait longer, because a busy node can take seconds for its first answers. */
+const LACKING_QUIET_MS = 10_000
 
 function standStill(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
@@ -55,7 +57,12 @@ const running = Promise.all(outcomes).then((groups) => groups.flat())
 if (crowd.pace === 'slow') setInterval(() => standStill(SLOW_PAUSE_MS), SLOW_PAUSE_MS + RUN_MS)
 if (crowd.pace === 'paused') setTimeout(() => standStill(PAUSE_MS), 1)
 const [results] = await Promise.all([running, sourceEnded])
-for (let count = -1; count < eventCount; await sleep(QUIET_MS)) count = eventCount
+const changeCount = crowd.activity === 'watch' ? crowd.count * keysOf(crowd).length : 0
+for (let quietMs = 0; quietMs < (eventCount < changeCount ? LACKING_QUIET_MS : QUIET_MS);) {
+  const count = eventCount
+  await sleep(QUIET_MS)
+  quietMs = count < eventCount ? 0 : quietMs + QUIET_MS
+}
 const codes = results.flatMap((result) =>
   result.status === 'fulfilled'
     ? []
