@@ -53,6 +53,8 @@ interface Piece {
 }
 
 export class Outflow {
+  /** Called when a later portion of the queued data has used up the window. */
+  onWindowSpent: (() => void) | undefined
   readonly #socket: Socket
   readonly #drained: () => void
   /**
@@ -156,8 +158,10 @@ export class Outflow {
    */
   checkDrained(): void {
     if (this.queuedBytes === 0) this.#drained()
-    else if (this.#writesPortions && !this.#socket.destroyed && this.#socket.writableLength === 0)
+    else if (this.#writesPortions && !this.#socket.destroyed && this.#socket.writableLength === 0) {
       this.#sendWaiting()
+      if (this.awaitsWindow) this.onWindowSpent?.()
+    }
   }
 
   /** Discards the queued data and runs its callbacks, after the socket has been destroyed. */

@@ -94,8 +94,9 @@ function createEndpoint(carrier: Carrier, wire: Wire) {
   return { ...end, state, send }
 }
 
-function connectedPair() {
-  const [near, far] = [new Wire(), new Wire()]
+function connectedPair(hasTls = false) {
+  const [near, far] = [new Wire(), Object.assign(new Wire(), hasTls && { encrypted: true })]
+  if (hasTls) onTestFinished(() => void far.destroy())
   const dialled = new DialledDirect(near as unknown as Socket, 'node:1', 'cache')
   // Discards the opening request, which a real node has consumed before it creates `AcceptedDirect`.
   near.moveTo(undefined, frames.request('cache').length)
@@ -175,7 +176,7 @@ it('streams that stop reading for the budget finish their work, even if window u
       share.add({ heldBytes: 20_000, proceed() {} })
       share.update()
     }
-    const pairs = Array.from({ length: count }, connectedPair)
+    const pairs = Array.from({ length: count }, () => connectedPair())
     for (const { ends, accepted } of pairs) {
       const [client, node] = ends
       accepted.widen(WINDOW_BYTES)
@@ -200,6 +201,24 @@ it('streams that stop reading for the budget finish their work, even if window u
   })
   await fc.assert(property, { numRuns: sized(8, 100) })
 })
+
+it.for([false, true])(
+  'a paused stream reads again when its replies have used up the window (TLS: %s)',
+  async (hasTls) => {
+    // Beside many TLS connections, each writes in portions that are smaller than the window.
+    for (let left = 20; left > 0; left--) connectedPair(hasTls)
+    const { ends, settle } = connectedPair(hasTls)
+    const [client, node] = ends
+    node.stream.limitBy(budgetOf(new VirtualTime()).open('client'))
+    await settle()
+    node.stream.pause()
+    const replyCount = Math.ceil((8 * WINDOW_BYTES) / 60_000)
+    for (let left = replyCount; left > 0; left--) node.send(60_000, false)
+    client.send(100, false)
+    await settle()
+    expect(client.got).toHaveLength(replyCount)
+  },
+)
 
 it.each([
   ['the node', 1, frames.INITIAL_WINDOW_BYTES],
