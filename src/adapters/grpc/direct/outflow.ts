@@ -53,7 +53,7 @@ interface Piece {
 }
 
 export class Outflow {
-  /** Called when a later portion of the queued data has used up the window. */
+  /** Called when a write has completed, and the rest of the queued data has to wait for the window. */
   onWindowSpent: (() => void) | undefined
   readonly #socket: Socket
   readonly #drained: () => void
