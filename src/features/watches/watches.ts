@@ -42,7 +42,7 @@ const WAITING_MAX = 10_000
  */
 const ANSWER_BYTES_TARGET = 128 * 1024
 const VALUES_BYTES_MAX = 256 * 1024
-/** From this limit of a client on, an answer has room for about as many small changes as the target allows. */
+/** If a client's `bytesMax` is at least this, its answers hold about as many small changes as those without a limit. */
 const AMPLE_BYTES_MIN = 2 * 1024 * 1024
 /**
  * The most log records that all watches together read in one polling period, so that other requests are not held up.

@@ -64,6 +64,7 @@ export class QueuedChange implements Queued {
     this.#value = shared.value.bytes
   }
 
+  /** Only the content that `SharedChanges` returns has a value. */
   get isShared(): boolean {
     return 'value' in this.content
   }

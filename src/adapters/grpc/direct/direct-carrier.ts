@@ -75,7 +75,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     const sendSign = (): void => this.sendControl(SIGN_OF_LIFE)
     this.#pings = new DirectPings(socket, () => this.sendControl(PING), isAccepted ? sendSign : undefined)
     this.#outflow = new Outflow(socket, () => this.#events?.drained(), isAccepted)
-    // A paused stream has to read again then, or it would never find the window update.
+    // Once the window is spent, a paused stream has to read again, or it would never find the window update.
     this.#outflow.onWindowSpent = () => this.#stopOrStartReading()
     this.inflow = new Inflow(
       (bytes) => this.sendControl(windowUpdates(bytes)),
