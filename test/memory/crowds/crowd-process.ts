@@ -7,8 +7,8 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { codeOf } from '../../harness/dist.ts'
 import { atOnce } from '../operations/operation.ts'
-import { type CrowdSetting, isPlain, keysOf } from './crowd.ts'
-import { clientsOf, plainCallersOf } from './members.ts'
+import { type CrowdResult, type CrowdSetting, isPlain, keysOf } from './crowd.ts'
+import { clientsOf, type OnEvent, plainCallersOf } from './members.ts'
 
 const JOINING_MAX = 10
 /** A paused crowd stands still once. A slow one does so again and again. */
@@ -22,7 +22,7 @@ const RUN_MS = 100
 const SLOW_BEGINNING_MAX = 128
 /** Listeners are done when nothing has arrived for this long. */
 const QUIET_MS = 1000
-/** Watchers that still lack changes wait longer, because a busy node can take seconds for its first answers. */
+/** Listeners that still lack events wait longer, because a busy node can take seconds for its first answers. */
 const LACKING_QUIET_MS = 10_000
 
 function standStill(ms: number): void {
@@ -33,11 +33,22 @@ const crowd: CrowdSetting = JSON.parse(process.argv[2] ?? '')
 process.on('disconnect', () => process.exit())
 if (!process.connected) process.exit()
 let eventCount = 0
-const onEvent = (): void => void eventCount++
+const isListening = ['watch', 'one-channel', 'channels'].includes(crowd.activity)
+/** For each listener, the number of its messages or changes that have neither arrived nor been reported as missed. */
+const lacking = new Array<number>(crowd.count).fill(isListening ? keysOf(crowd).length : 0)
+const lackingCount = (): number => lacking.filter((count) => count > 0).length
+let gapCount = 0
+const onEvent: OnEvent = (member, isGap) => {
+  eventCount++
+  if (isGap) gapCount++
+  lacking[member] = isGap ? 0 : (lacking[member] ?? 0) - 1
+}
 let endedCount = 0
-const join = isPlain(crowd.path)
-  ? plainCallersOf(crowd, onEvent, () => endedCount++)
-  : await clientsOf(crowd, onEvent)
+function onEnd(member: number): void {
+  endedCount++
+  lacking[member] = 0
+}
+const join = isPlain(crowd.path) ? plainCallersOf(crowd, onEvent, onEnd) : await clientsOf(crowd, onEvent)
 const works: (() => Promise<unknown>)[] = []
 while (works.length < crowd.count)
   works.push(
@@ -57,8 +68,7 @@ const running = Promise.all(outcomes).then((groups) => groups.flat())
 if (crowd.pace === 'slow') setInterval(() => standStill(SLOW_PAUSE_MS), SLOW_PAUSE_MS + RUN_MS)
 if (crowd.pace === 'paused') setTimeout(() => standStill(PAUSE_MS), 1)
 const [results] = await Promise.all([running, sourceEnded])
-const changeCount = crowd.activity === 'watch' ? crowd.count * keysOf(crowd).length : 0
-for (let quietMs = 0; quietMs < (eventCount < changeCount ? LACKING_QUIET_MS : QUIET_MS);) {
+for (let quietMs = 0; quietMs < (lackingCount() > 0 ? LACKING_QUIET_MS : QUIET_MS);) {
   const count = eventCount
   await sleep(QUIET_MS)
   quietMs = count < eventCount ? 0 : quietMs + QUIET_MS
@@ -68,4 +78,10 @@ const codes = results.flatMap((result) =>
     ? []
     : (result.reason.metadata?.get('ringcache-code')[0] ?? codeOf(result.reason)),
 )
-process.send?.({ codes, eventCount, endedCount })
+process.send?.({
+  codes,
+  eventCount,
+  gapCount,
+  endedCount,
+  lackingCount: lackingCount(),
+} satisfies CrowdResult)

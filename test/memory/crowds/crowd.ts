@@ -31,6 +31,17 @@ export interface CrowdSetting extends Crowd {
   readonly ca: string | undefined
 }
 
+export interface CrowdResult {
+  /** The error codes of the members whose work has failed. */
+  readonly codes: string[]
+  readonly eventCount: number
+  readonly gapCount: number
+  /** The number of plain gRPC streams that the node has ended. */
+  readonly endedCount: number
+  /** The number of listeners that got neither all of their events, nor a gap, nor the end of their stream. */
+  readonly lackingCount: number
+}
+
 /** The crowd's keys are in a region with a budget, so that they stay. They share a partition, and so a primary. */
 export const REGION = 'crowd'
 export const CROWD_FORM: string = `ACTIVITY:PACE:PATH:COUNT:BYTES with ${[ACTIVITIES, PACES, PATHS].map((all) => all.join('|')).join(', ')}`

@@ -12,11 +12,13 @@ import { type CrowdSetting, channelOf, keysOf, REGION } from './crowd.ts'
 /** Connects a member, and returns its work. Members that only listen have none. */
 export type Join = (index: number) => Promise<() => Promise<unknown>>
 
+/** Called for each message and change that a member gets, and when it is told that it has missed some. */
+export type OnEvent = (member: number, isGap: boolean) => void
+
 const SCANNED_KEYS = 2000
 const NO_WORK = async (): Promise<void> => {}
 
-/** @param onEvent called for each message and change that a member gets, or is told that it has missed */
-export async function clientsOf(crowd: CrowdSetting, onEvent: () => void): Promise<Join> {
+export async function clientsOf(crowd: CrowdSetting, onEvent: OnEvent): Promise<Join> {
   const { activity, addresses, ca } = crowd
   const connect =
     crowd.path === 'relayed' ? connectOnlyTo(crowd.target, crowd.nowhere) : await connectOf(crowd.build)
@@ -44,13 +46,15 @@ export async function clientsOf(crowd: CrowdSetting, onEvent: () => void): Promi
       case 'watch': {
         const changes = await cache.watch({ pattern: '{crowd}:*' })
         void (async () => {
-          for await (const _ of changes) onEvent()
+          for await (const { type } of changes) onEvent(index, type === 'missed')
         })()
         return NO_WORK
       }
       case 'one-channel':
       case 'channels':
-        await client.subscribe(channelOf(crowd, index), onEvent, { onMissed: onEvent })
+        await client.subscribe(channelOf(crowd, index), () => onEvent(index, false), {
+          onMissed: () => onEvent(index, true),
+        })
         return NO_WORK
       case 'near-caches':
         await cache.mget(keys)
@@ -60,7 +64,7 @@ export async function clientsOf(crowd: CrowdSetting, onEvent: () => void): Promi
 }
 
 /** @param onEnd called if the node ends a stream */
-export function plainCallersOf(crowd: CrowdSetting, onEvent: () => void, onEnd: () => void): Join {
+export function plainCallersOf(crowd: CrowdSetting, onEvent: OnEvent, onEnd: (member: number) => void): Join {
   const { activity } = crowd
   // A caller makes one call at a time, so it takes fewer keys than a client.
   const keys = keysOf(crowd).slice(0, 10)
@@ -85,7 +89,9 @@ export function plainCallersOf(crowd: CrowdSetting, onEvent: () => void, onEnd: 
         ? stub.Watch({ region: REGION, pattern: '{crowd}:*' })
         : stub.Subscribe({ channel: channelOf(crowd, index) })
     await once(stream, 'data')
-    stream.on('data', onEvent).on('error', onEnd)
+    stream
+      .on('data', (reply: { gap?: object }) => onEvent(index, Boolean(reply.gap)))
+      .on('error', () => onEnd(index))
     return NO_WORK
   }
 }

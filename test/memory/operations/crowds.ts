@@ -11,7 +11,15 @@ import type { Cache } from '../../../src/client/cache.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../../src/wire/frames.ts'
 import { say } from '../../chaos/say.ts'
 import { keysText } from '../../support/clients/encryption-keys.ts'
-import { type Crowd, type CrowdSetting, channelOf, describeCrowd, keysOf, REGION } from '../crowds/crowd.ts'
+import {
+  type Crowd,
+  type CrowdResult,
+  type CrowdSetting,
+  channelOf,
+  describeCrowd,
+  keysOf,
+  REGION,
+} from '../crowds/crowd.ts'
 import { MB } from '../values.ts'
 import { atOnce, type OperationContext, type Operations } from './operation.ts'
 
@@ -57,15 +65,17 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   const before = await cache.stats()
 
   phase(describeCrowd(crowd))
-  const ended = nextMessage<{ codes: string[]; eventCount: number; endedCount: number }>(members)
+  const ended = nextMessage<CrowdResult>(members)
   members.send('begin')
-  const feed = async (): Promise<void> => {
+  const feed = async (): Promise<boolean> => {
     if (crowd.activity === 'watch' || crowd.activity === 'near-caches')
       await source.region(REGION).mset(entries)
-    if (crowd.activity === 'one-channel' || crowd.activity === 'channels') await publish(crowd, value, scene)
+    const isPublishing = crowd.activity === 'one-channel' || crowd.activity === 'channels'
+    const wasAccepted = !isPublishing || (await publish(crowd, value, scene))
     members.send('the source has ended')
+    return wasAccepted
   }
-  const [{ codes, eventCount, endedCount }, waitMs] = await Promise.all([
+  const [{ codes, eventCount, gapCount, endedCount, lackingCount }, waitMs, wasAccepted] = await Promise.all([
     ended,
     standBy(ended, scene),
     feed(),
@@ -74,10 +84,12 @@ async function runCrowd(crowd: Crowd, scene: OperationContext): Promise<void> {
   const evictedShare = 1 - (await cache.stats()).bytes / before.bytes
   const evicted = `${Math.round(100 * evictedShare)} % of ${Math.round(before.bytes / MB)} MB`
   say(
-    `    evicted ${evicted}, ${eventCount} events, ${codes.length} errors, a bystander waited ${Math.round(waitMs)} ms`,
+    `    evicted ${evicted}, ${eventCount} events with ${gapCount} gaps, ${codes.length} errors, a bystander waited ${Math.round(waitMs)} ms`,
   )
   if (evictedShare > EVICTED_SHARE_MAX + EVICTED_EXTRA_BYTES / before.bytes)
     scene.fail(`the crowd has evicted ${evicted}`)
+  if (wasAccepted && lackingCount > 0)
+    scene.fail(`${lackingCount} listeners have lost events without being told`)
   // A node may disconnect the members that hold its memory without progress.
   if (crowd.pace !== 'paused') {
     if (endedCount > 0) scene.fail(`the node has ended ${endedCount} streams whose caller was reading`)
@@ -119,17 +131,23 @@ function nextMessage<T>(child: ChildProcess): Promise<T> {
   })
 }
 
+/** @returns whether the cluster has accepted every message */
 async function publish(
   crowd: Crowd,
   message: Uint8Array,
   { cluster, refusals }: OperationContext,
-): Promise<void> {
+): Promise<boolean> {
   await using source = await cluster.connect(AS_THEY_ARE)
+  let wasAccepted = true
   const channelCount = crowd.activity === 'channels' ? crowd.count : 1
   let left = channelCount * keysOf(crowd).length
   await atOnce(Math.ceil(MB / message.length), async () => {
-    while (left-- > 0) await refusals.tolerate(source.publish(channelOf(crowd, left % channelCount), message))
+    while (left-- > 0) {
+      const publishing = source.publish(channelOf(crowd, left % channelCount), message).then(() => true)
+      if (!(await refusals.tolerate(publishing))) wasAccepted = false
+    }
   })
+  return wasAccepted
 }
 
 /** Writes and reads at the crowd's primary until the crowd is done. @returns the longest time that this took */
