@@ -14,7 +14,9 @@ export interface CursorScope {
   readonly regionId: number
 }
 
-export function encodeCursor(scope: CursorScope, positions: readonly LogPosition[]): string {
+export type CursorPosition = Omit<LogPosition, 'record'>
+
+export function encodeCursor(scope: CursorScope, positions: readonly CursorPosition[]): string {
   const w = new ByteWriter(64 + POSITION_BYTES * positions.length)
   w.uint8(FORMAT_VERSION)
   w.text(scope.clusterId)

@@ -8,7 +8,7 @@
  */
 
 import type { LogPosition } from '../../wire/watching.ts'
-import { type CursorScope, encodeCursor } from './cursor.ts'
+import { type CursorPosition, type CursorScope, encodeCursor } from './cursor.ts'
 
 /** After this many steps, the next snapshot makes a new copy, which bounds the list. */
 const STEPS_MAX = 1024
@@ -28,8 +28,13 @@ interface Recording {
   readonly steps: number[]
 }
 
-/** The positions of a watch at one moment. */
-export class PositionSnapshot {
+/** The place of a watch after one change. */
+export interface PositionSnapshot {
+  /** Each read encodes all positions anew. */
+  readonly cursor: string
+}
+
+class RecordedSnapshot implements PositionSnapshot {
   readonly #recording: Recording
   readonly #stepsEnd: number
 
@@ -38,7 +43,6 @@ export class PositionSnapshot {
     this.#stepsEnd = recording.steps.length
   }
 
-  /** Each read encodes all positions anew. */
   get cursor(): string {
     const { logs, base, steps } = this.#recording
     const numbers = base.slice()
@@ -47,7 +51,7 @@ export class PositionSnapshot {
       numbers[at] = steps[step + 1] ?? 0
       numbers[at + 1] = steps[step + 2] ?? 0
     }
-    return encodeCursor(logs, knownPositions(numbers, logs))
+    return cursorOf(logs, (partition) => positionAt(numbers, logs, partition))
   }
 }
 
@@ -90,9 +94,14 @@ export class PositionHistory {
     this.#recording?.steps.push(at, epoch, next)
   }
 
+  /** Records a step that passes a change or a gap, which a cursor from before it must not skip. */
+  stepOverChange(position: LogPosition): void {
+    this.step(position)
+  }
+
   snapshot(): PositionSnapshot {
     this.#recording ??= { logs: this.logs, base: this.#numbers.slice(), steps: [] }
-    return new PositionSnapshot(this.#recording)
+    return new RecordedSnapshot(this.#recording)
   }
 }
 
@@ -102,11 +111,11 @@ function positionAt(numbers: readonly number[], logs: WatchedLogs, partition: nu
 }
 
 /** Leaves out the partitions in which the watch has not begun, so that a watch that resumes reports a gap there. */
-function knownPositions(numbers: readonly number[], logs: WatchedLogs): LogPosition[] {
-  const positions: LogPosition[] = []
+export function cursorOf(logs: WatchedLogs, positionOf: (partition: number) => CursorPosition): string {
+  const positions: CursorPosition[] = []
   for (let index = 0; index < logs.partitionCount; index++) {
-    const position = positionAt(numbers, logs, logs.firstPartition + index)
+    const position = positionOf(logs.firstPartition + index)
     if (position.next > 0) positions.push(position)
   }
-  return positions
+  return encodeCursor(logs, positions)
 }

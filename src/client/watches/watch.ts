@@ -72,6 +72,7 @@ export class OpenWatch implements Watch {
   readonly #core: ClientCore
   /** Returns the logs to watch under the current topology. @throws CacheError UNKNOWN_REGION */
   readonly #currentLogs: () => WatchedLogs
+  readonly #History: typeof PositionHistory
   /** It is replaced when the region or the cluster has been recreated. */
   #history: PositionHistory
   /** The partitions that have no request in flight. */
@@ -98,12 +99,19 @@ export class OpenWatch implements Watch {
    * @param from the cursor of an earlier watch. A partition for which it has no position reports a `missed` change.
    * @throws CacheError INVALID_ARGUMENT if it is not a cursor
    */
-  constructor(keyOrPattern: WatchedName, core: ClientCore, currentLogs: () => WatchedLogs, from: unknown) {
+  constructor(
+    keyOrPattern: WatchedName,
+    core: ClientCore,
+    currentLogs: () => WatchedLogs,
+    from: unknown,
+    History: typeof PositionHistory = PositionHistory,
+  ) {
+    this.#History = History
     this.#keyOrPattern = keyOrPattern
     this.#core = core
     this.#currentLogs = currentLogs
     const logs = currentLogs()
-    this.#history = new PositionHistory(logs, from === undefined ? undefined : decodeCursor(from, logs))
+    this.#history = new History(logs, from === undefined ? undefined : decodeCursor(from, logs))
     this.#idlePartitions = this.#history.partitions()
     this.#readPositions = this.#history.snapshot()
   }
@@ -193,7 +201,7 @@ export class OpenWatch implements Watch {
       const logs = this.#currentLogs()
       const { regionId, clusterId } = this.#history.logs
       if (logs.regionId === regionId && logs.clusterId === clusterId) return
-      this.#history = new PositionHistory(logs, [])
+      this.#history = new this.#History(logs, [])
       this.#idlePartitions = this.#history.partitions()
     } catch {
       // The region does not exist at present. The requests will fail and be retried.
@@ -260,14 +268,16 @@ export class OpenWatch implements Watch {
   #applySection({ state, changes, end }: Section): void {
     if (state === SectionState.elsewhere) return
     for (const { kind, key, value, valueBytes, isUnreadable, at } of changes) {
-      this.#history.step(at)
+      this.#history.stepOverChange(at)
       const name = this.#keyOrPattern.key ?? key.slice(this.#keyOrPattern.region.prefix.length)
       const type = CHANGE_TYPES[kind]
       if (type === undefined || isUnreadable) this.#addMissed()
       else this.#addChange(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
     }
-    this.#history.step(end)
-    if (state === SectionState.gap) this.#addMissed()
+    if (state === SectionState.gap) {
+      this.#history.stepOverChange(end)
+      this.#addMissed()
+    } else this.#history.step(end)
   }
 
   /** Adds a `missed` change. Consecutive unread ones are merged. */

@@ -8,7 +8,7 @@ import type { Router } from '../connection/router.ts'
 import type { FeatureHooks } from '../features.ts'
 import type { WatchOptions } from '../options/methods.ts'
 import { encodePattern } from '../searches/scan.ts'
-import type { WatchedLogs } from './position-history.ts'
+import type { PositionHistory, WatchedLogs } from './position-history.ts'
 import { type KeyPattern, OpenWatch, type Watch } from './watch.ts'
 import type { WatchedName } from './watch-call.ts'
 
@@ -21,12 +21,17 @@ function openWatches(): FeatureHooks & { readonly watches: Set<OpenWatch> } {
   return { watches, drain: close, close }
 }
 
+/** How a node saves memory when it watches for a gRPC caller. */
+interface Forwarding extends Pick<WatchedName, 'answerBytesMax'> {
+  readonly History: typeof PositionHistory
+}
+
 /** Opens a watch. Every change made after the promise resolves is reported. */
 export function watch<T>(
   calls: RegionCalls,
   name: string | KeyPattern,
   rawOptions: WatchOptions | undefined,
-  answerBytesMax?: WatchedName['answerBytesMax'],
+  forwarding?: Forwarding,
 ): Promise<Watch<T>> {
   const { core, region } = calls
   return calls.enterSteps(
@@ -37,9 +42,12 @@ export function watch<T>(
       const { signal, from } = options ?? {}
       throwIfAborted(signal)
       const deadline = { ...core.deadline(options) }
-      const keyOrPattern = { ...parseKeyOrPattern(core.router, region, name), answerBytesMax }
+      const keyOrPattern = {
+        ...parseKeyOrPattern(core.router, region, name),
+        answerBytesMax: forwarding?.answerBytesMax,
+      }
       const logs = (): WatchedLogs => logsOf(core.router, keyOrPattern)
-      const newWatch = new OpenWatch(keyOrPattern, core, logs, from)
+      const newWatch = new OpenWatch(keyOrPattern, core, logs, from, forwarding?.History)
       const { watches } = core.features.get(openWatches)
       watches.add(newWatch)
       try {

@@ -29,6 +29,7 @@ import type {
 import type { CallerGateways } from './caller-gateways.ts'
 import { Outbox } from './outbox.ts'
 import { callOptions } from './request-options.ts'
+import { RewindingHistory } from './rewinding-history.ts'
 import { SharedChanges } from './shared-changes.ts'
 import { FEEDS } from './stream-feeds.ts'
 
@@ -134,9 +135,10 @@ export class OpenStreams {
           valueBytesMax,
           noteAllocated,
           watch: (name, given) =>
-            watch(new RegionCalls(client.core, client.handle), name, given, () =>
-              this.#answerBytesMax(recentChanges, client),
-            ),
+            watch(new RegionCalls(client.core, client.handle), name, given, {
+              answerBytesMax: () => this.#answerBytesMax(recentChanges, client),
+              History: RewindingHistory,
+            }),
         })
       })
     } catch (error) {

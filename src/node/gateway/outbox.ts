@@ -9,6 +9,7 @@
  * connection has accepted it, or until it gets room. From then on, the budget cancels a caller that does not read.
  */
 
+import type { PositionSnapshot } from '../../client/watches/position-history.ts'
 import type { CacheError } from '../../kernel/errors.ts'
 import { ALLOWANCE_BYTES, type ConnectionShare, type Holder } from '../../kernel/memory/connection-budget.ts'
 import { freeBytes } from '../../kernel/memory/free-buffer.ts'
@@ -51,11 +52,6 @@ interface SharedReply extends SharedEncoding {
   mayFree: boolean
 }
 
-/** The place of a change in its watch. Each read of `cursor` encodes it anew, which is costly. */
-interface Position {
-  readonly cursor: string
-}
-
 export interface Queued {
   /** Builds the reply, and must not throw. */
   readonly make: MakeReply
@@ -64,7 +60,7 @@ export interface Queued {
   readonly growthBytes: number
   readonly isShared: boolean
   /** Needed for a shared change, because each stream sends it with its own cursor. */
-  readonly position?: Position
+  readonly position?: PositionSnapshot
 }
 
 export class Outbox implements Holder {

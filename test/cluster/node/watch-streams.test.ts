@@ -139,6 +139,34 @@ it('a change that has waited keeps its bytes, and its cursor resumes right after
   }
 })
 
+it('the cursor of a change that has waited skips the records of other keys, and no later change', async () => {
+  const { cluster, cache, streams, write } = await start({ nodes: 1, node: { partitionCount: 1024 } })
+  const { take, resume } = pausedConnection()
+  const cursors: string[] = []
+  const send = (reply: WatchReply, onSent: () => void) => cursors.push(reply.cursor as string) && take(onSent)
+  const request = { region: '', pattern: 'a:*', cursor: '', acceptLz4: false }
+  const call = { signal: new AbortController().signal, send }
+  streams.serve('watch', request, call as never, { address: 'caller' } as never).catch(() => {})
+  const keys = keysOf('a:', 5)
+  for (const key of keys) await write([key, ...keysOf('other:', 100)], 10)
+  resume()
+  await cluster.time.advance(100)
+
+  async function keysAfter(pattern: string, from: string): Promise<string[]> {
+    const changes = await cluster.run(cache.watch({ pattern }, { from }))
+    const found: string[] = []
+    void (async () => {
+      for await (const change of changes) found.push(change.type === 'missed' ? 'gap' : change.key)
+    })()
+    await cluster.time.advance(100)
+    await changes.close()
+    return found.sort()
+  }
+  for (const [at, cursor] of cursors.entries()) expect(await keysAfter('a:*', cursor)).toEqual(keys.slice(at))
+  // Positions from the time of the first change would precede four more writes of each other key.
+  expect((await keysAfter('other:*', cursors[1] as string)).length).toBeLessThan(100)
+})
+
 it('idle streams do not shrink the answers of a busy watch', async () => {
   const { connections, open, write } = await start()
   for (let left = 50; left > 0; left--) open('other:*')
