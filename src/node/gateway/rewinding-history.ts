@@ -15,11 +15,11 @@ class Mark implements PositionSnapshot, CursorPosition {
   readonly partition: number
   readonly epoch: number
   readonly next: number
-  /** The links only point forward, so a mark is garbage once it and all earlier ones have been sent. */
+  /** The links only point forward, so a mark is garbage once the cursor of a later one has been built. */
   later: Mark | undefined
-  readonly #history: PositionHistory
+  readonly #history: RewindingHistory
 
-  constructor(history: PositionHistory, { partition, epoch, next }: CursorPosition) {
+  constructor(history: RewindingHistory, { partition, epoch, next }: CursorPosition) {
     this.#history = history
     this.partition = partition
     this.epoch = epoch
@@ -27,31 +27,44 @@ class Mark implements PositionSnapshot, CursorPosition {
   }
 
   get cursor(): string {
-    const { logs } = this.#history
-    const { firstPartition, partitionCount } = logs
-    const rewound = new Array<Mark | undefined>(partitionCount)
-    let left = partitionCount
-    for (let mark = this.later; mark !== undefined && left > 0; mark = mark.later) {
-      const index = mark.partition - firstPartition
-      if (rewound[index] !== undefined) continue
-      rewound[index] = mark
-      left--
-    }
-    return cursorOf(logs, (at) => rewound[at - firstPartition] ?? this.#history.positionOf(at))
+    return this.#history.cursorAfter(this)
   }
 }
 
 export class RewindingHistory extends PositionHistory {
   /** No mark precedes the first one, so its own position is never read. */
   #newest = new Mark(this, { partition: 0, epoch: 0, next: 0 })
+  /** The mark whose cursor was built last. */
+  #built = this.#newest
+  /** For each partition, its first mark after `#built`. */
+  readonly #firstMarks = new Array<Mark | undefined>(this.logs.partitionCount)
 
   override stepOverChange(position: LogPosition): void {
-    this.#newest.later = new Mark(this, this.positionOf(position.partition))
-    this.#newest = this.#newest.later
+    const mark = new Mark(this, this.positionOf(position.partition))
+    this.#newest.later = mark
+    this.#newest = mark
+    this.#firstMarks[mark.partition - this.logs.firstPartition] ??= mark
     this.step(position)
   }
 
   override snapshot(): PositionSnapshot {
     return this.#newest
+  }
+
+  /** Marks may be passed in any order. In the order of their changes, the time does not grow with the queue. */
+  cursorAfter(mark: Mark): string {
+    const firstMarks = this.#firstMarks
+    const { firstPartition } = this.logs
+    if (mark === this.#built.later) {
+      let first = mark.later
+      while (first !== undefined && first.partition !== mark.partition) first = first.later
+      firstMarks[mark.partition - firstPartition] = first
+    } else if (mark !== this.#built) {
+      firstMarks.fill(undefined)
+      for (let one = mark.later; one !== undefined; one = one.later)
+        firstMarks[one.partition - firstPartition] ??= one
+    }
+    this.#built = mark
+    return cursorOf(this.logs, (at) => firstMarks[at - firstPartition] ?? this.positionOf(at))
   }
 }
