@@ -34,7 +34,7 @@ class Mark implements PositionSnapshot, CursorPosition {
 export class RewindingHistory extends PositionHistory {
   /** No mark precedes the first one, so its own position is never read. */
   #newest = new Mark(this, { partition: 0, epoch: 0, next: 0 })
-  /** The mark whose cursor was built last. */
+  /** The mark whose cursor was built last. It keeps all later marks alive, so the user must read the cursors. */
   #built = this.#newest
   /** For each partition, its first mark after `#built`. */
   readonly #firstMarks = new Array<Mark | undefined>(this.logs.partitionCount)
@@ -51,7 +51,7 @@ export class RewindingHistory extends PositionHistory {
     return this.#newest
   }
 
-  /** Marks may be passed in any order. In the order of their changes, the time does not grow with the queue. */
+  /** Marks may be passed in any order. In the order of their changes, the average time does not grow with the queue. */
   cursorAfter(mark: Mark): string {
     const firstMarks = this.#firstMarks
     const { firstPartition } = this.logs
