@@ -153,13 +153,15 @@ export const CALLS: Operations = {
     const bytes = Math.min(plan.limitBytes / 4, 20_000 * pages.meanValueBytes)
     const rows = new Map(pages.make(bytes))
     const warmer = new Warmer(cache)
+    // Loaded entries live for 30 s by default, and would expire while a later operation counts the entries.
+    const ttl = '1h'
     await refusals.tolerate(
-      warmer.warm([...rows.keys()], { load: (keys) => keys.map((key) => rows.get(key)) }),
+      warmer.warm([...rows.keys()], { load: (keys) => keys.map((key) => rows.get(key)), ttl }),
     )
     await warmer.close()
     phase('getOrSet')
     await Promise.all(
-      pages.make(bytes).map(([key, value]) => refusals.tolerate(cache.getOrSet(key, () => value))),
+      pages.make(bytes).map(([key, value]) => refusals.tolerate(cache.getOrSet(key, () => value, { ttl }))),
     )
   },
 
