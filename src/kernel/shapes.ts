@@ -51,7 +51,9 @@ export function recordOf<T>(shape: Shape<T>): Check<T> {
 }
 
 /** Works like `recordOf`, but checks only the fields on which the code relies, and trusts the others. */
-export const recordWith: <T>(shape: Partial<Shape<T>>) => Check<T> = recordOf as never
+export const recordWith: <T>(shape: Partial<Shape<T>>) => Check<T> =
+  // The cast is safe, because `recordOf` checks only the fields that its shape names.
+  recordOf as never
 
 /** Returns the name of the first field that fails its check, or undefined if all fields pass. */
 export function wrongField<T>(shape: Shape<T>, record: object): string | undefined {
