@@ -139,7 +139,7 @@ export class OpenWatch implements Watch {
         groups.map((group) => this.#requestChanges(group, 0, deadline, signal)),
       )
       const sections = answers.flat()
-      for (const section of sections) this.#applySection(section)
+      this.#applySections(sections)
       remainingPartitions = [...movedPartitions(sections)]
       if (remainingPartitions.length > 0) await this.#sleep(RETRY.firstMs)
     }
@@ -224,7 +224,7 @@ export class OpenWatch implements Watch {
       const moved = movedPartitions(sections)
       toRetry = group.filter((partition) => moved.has(partition))
       this.#addIdle(group.filter((partition) => !moved.has(partition)))
-      for (const section of sections) this.#applySection(section)
+      this.#applySections(sections)
       if (toRetry.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
         pauseMs = RETRY.firstMs
     } catch (error) {
@@ -265,8 +265,15 @@ export class OpenWatch implements Watch {
     return [...groupBy(partitions, (partition) => this.#core.router.primaryOf(partition)).values()]
   }
 
-  #applySection({ state, changes, end }: Section): void {
-    if (state === SectionState.elsewhere) return
+  /** One `missed` change stands for all gaps of an answer, because each makes the application read its keys again. */
+  #applySections(sections: readonly Section[]): void {
+    const gaps = sections.filter(({ state }) => state === SectionState.gap)
+    for (const { end } of gaps) this.#history.stepOverChange(end)
+    if (gaps.length > 0) this.#addMissed()
+    for (const section of sections) if (section.state === SectionState.known) this.#applyChanges(section)
+  }
+
+  #applyChanges({ changes, end }: Section): void {
     for (const { kind, key, value, valueBytes, isUnreadable, at } of changes) {
       this.#history.stepOverChange(at)
       const name = this.#keyOrPattern.key ?? key.slice(this.#keyOrPattern.region.prefix.length)
@@ -274,10 +281,7 @@ export class OpenWatch implements Watch {
       if (type === undefined || isUnreadable) this.#addMissed()
       else this.#addChange(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
     }
-    if (state === SectionState.gap) {
-      this.#history.stepOverChange(end)
-      this.#addMissed()
-    } else this.#history.step(end)
+    this.#history.step(end)
   }
 
   /** Adds a `missed` change. Consecutive unread ones are merged. */

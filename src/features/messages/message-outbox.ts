@@ -17,7 +17,7 @@ import { ENTRY_OVERHEAD_BYTES, type SharedMessage } from './shared-messages.ts'
 
 /** The most bytes of messages that may wait for one client. */
 const OUTBOX_BYTES_MAX = 4 * 1024 * 1024
-/** A client may queue this many bytes even if others have used up the budget, unless it lags while memory is short. */
+/** A client may queue this many bytes even if others have used up the budget, unless it lags while messages are rationed. */
 const GUARANTEED_BYTES = 128 * 1024
 /** A frame is closed when its body reaches this size, in bytes. */
 const FRAME_BYTES_TARGET = 48 * 1024
@@ -92,7 +92,7 @@ export class MessageOutbox implements Holder {
     if (subscription.lost > 0) this.#reportLoss(subscription)
     this.#queue.push({ subscription, message, lost: 0 })
     message.retain(this.#isBlocked)
-    this.#queuedBytes = queuedBytes
+    this.#setQueuedBytes(queuedBytes)
     this.#flushSoon()
   }
 
@@ -129,13 +129,19 @@ export class MessageOutbox implements Holder {
     this.#share.remove(this)
     for (const { message } of this.#queue) message?.release()
     this.#queue = []
+    this.#setQueuedBytes(0)
     this.#subscriptionsWithLoss.clear()
+  }
+
+  #setQueuedBytes(bytes: number): void {
+    this.#share.budget.noteQueue(this.#queuedBytes, bytes)
+    this.#queuedBytes = bytes
   }
 
   #bytesMax(): number {
     const { budget } = this.#share
-    if (budget.publishedBytes <= budget.messageBytesMax) return OUTBOX_BYTES_MAX
-    return this.#isBlocked && budget.isOverdrawn ? ALLOWANCE_BYTES : GUARANTEED_BYTES
+    if (budget.publishedBytes <= budget.publishedBytesMax) return OUTBOX_BYTES_MAX
+    return this.#isBlocked && budget.isRationed ? ALLOWANCE_BYTES : GUARANTEED_BYTES
   }
 
   /** Queues the number of lost messages, in the place where they are missing. */
@@ -186,7 +192,7 @@ export class MessageOutbox implements Holder {
       } else if (!this.#writePiece(message, isCongested ? CONGESTED_BYTES : PIECE_BYTES)) break
       next++
       if (message === undefined) continue
-      this.#queuedBytes -= message.bytes.length + ENTRY_OVERHEAD_BYTES
+      this.#setQueuedBytes(this.#queuedBytes - message.bytes.length - ENTRY_OVERHEAD_BYTES)
       message.release()
     }
     const isEmpty = this.#awaitsRoom && next === first

@@ -55,6 +55,13 @@ export class LogReader {
     return next === NO_RECORD ? undefined : next
   }
 
+  /** Returns whether the record after `sequence` has left the backlog. Unlike `recordAfter`, this needs no search. */
+  isOverrun({ firstRecord, lastSequence }: Replica, sequence: number): boolean {
+    const { backlog } = this.#log
+    if (sequence >= lastSequence) return false
+    return firstRecord < backlog.first || backlog.sequence(firstRecord) > sequence + 1
+  }
+
   #isHintValid(replica: Replica, { record, sequence }: LogPlace): boolean {
     const { backlog } = this.#log
     return (

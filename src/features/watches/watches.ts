@@ -14,7 +14,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob/glob.ts'
 import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
-import { SeededRandom, shuffled } from '../../kernel/random.ts'
+import { SeededRandom } from '../../kernel/random.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from '../../replication/log/effects.ts'
 import type { Replicator } from '../../replication/replicator.ts'
@@ -30,6 +30,7 @@ import { CHANGE_OVERHEAD_BYTES, ChangeKind, SectionState } from '../../wire/watc
 import type { UnacknowledgedChanges } from '../near-caches/unacknowledged-changes.ts'
 import { type Cursor, Cursors, NO_SEQUENCE } from './cursors.ts'
 import { LogReader } from './log-reader.ts'
+import { readingOrder } from './reading-order.ts'
 
 const POLL_MS = 5
 /** Longest time that an answer waits for news. */
@@ -240,16 +241,14 @@ export class Watches {
     return this.#sectionCount > 0
   }
 
-  /**
-   * One busy partition could fill every small answer, so those read the partitions in a random order. Changing only the
-   * first partition would not do, because the one right after a busy partition would hardly ever come before it.
-   * @returns the indexes of the cursors, or undefined if the answer may have the full size
-   */
+  /** @returns the indexes of the cursors, or undefined if the answer may have the full size */
   #orderOfSmallAnswer({ cursors, bytesMax }: Request): number[] | undefined {
     if (this.#answerBytesTarget === ANSWER_BYTES_TARGET && bytesMax >= AMPLE_BYTES_MIN) return undefined
-    const indexes = new Array<number>(cursors.size)
-    for (let index = 0; index < cursors.size; index++) indexes[index] = index
-    return shuffled(indexes, this.#random)
+    return readingOrder(cursors.size, this.#random, (index) => {
+      const { partition, sequence } = cursors.get(index)
+      const replica = this.#ports.replicator.replica(partition)
+      return replica !== undefined && this.#reader.isOverrun(replica, sequence)
+    })
   }
 
   #advance(request: Request, index: number): void {

@@ -15,8 +15,9 @@
  * - The streams of Subscribe and Watch are *feeds*, which get replies without asking, and so may all be paused. While they
  *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue. A feed
  *   that waits for room sends its reply in pieces meanwhile (reply-leases.ts), and so never needs to overtake.
- * - A connection is cancelled only while memory is short, and only if it has waited STALL_MS for its own peer. A stream
- *   whose TCP connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps a call waiting.
+ * - A connection is cancelled only while memory is short and the connections hold FLOOR_BYTES, and only if it has waited
+ *   STALL_MS for its own peer. Waiting messages have limits of their own, and get nobody cancelled. A stream whose TCP
+ *   connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps a call waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
  *   streams hold much is *crowded*, and can keep the floor occupied for long. Other connections therefore go first, and
  *   have a second floor of their own. A paused stream cannot be told from a slow one while its connection is full.
@@ -55,9 +56,13 @@ export const ALLOWANCE_BYTES: number = 16 * 1024
 const QUEUES_BYTES = 4 * MIB
 /** The connections may hold this much however short memory is, and the waiting messages too. */
 export const FLOOR_BYTES: number = 8 * MIB
-/** While memory is not short, messages may take this share of its limit, or MESSAGES_BYTES_MIN if that is more. */
+/** Unless they are rationed, messages may take this share of its limit, or MESSAGES_BYTES_MIN if that is more. */
 const MESSAGES_SHARE = 1 / 16
 const MESSAGES_BYTES_MIN = 16 * MIB
+/** Messages are rationed only if more receivers than this lag. The queues of fewer ones cost a node few entries. */
+const FEW_RECEIVERS = 32
+/** A connection buffers this much until the budget is congested. From then on, its messages get that room instead. */
+const RECEIVER_BYTES = 576 * 1024
 const WINDOWS_SHARE = 1 / 32
 /** A peer that moves 0.5 MB/s shows progress within this time, because it has at most 1 MiB to take in one piece. */
 export const STALL_MS = 2000
@@ -135,8 +140,8 @@ export class ConnectionBudget {
   heldBytes = 0
   /** The bytes of published messages and of changes that wait for their receivers. */
   messageBytes = 0
-  /** The part of `messageBytes` that the streams of Watch hold. */
-  changeBytes = 0
+  /** The parts of `messageBytes` that the streams of Subscribe and of Watch hold. */
+  readonly streamBytes = { subscribe: 0, watch: 0 }
   /** The size of the replies that wait for plain gRPC streams. Here, a message counts for each of its streams. */
   replyBytes = 0
   connectionCount = 0
@@ -148,6 +153,8 @@ export class ConnectionBudget {
   #writeBytes = 0
   /** The part of `heldBytes` that feeds hold. */
   #feedBytes = 0
+  /** The number of subscribers and watchers for which more than the allowance waits. */
+  #laggingCount = 0
   readonly #ports: ConnectionBudgetPorts
   readonly #queuesBytes: number
   readonly #large = new Set<ConnectionShare>()
@@ -170,17 +177,22 @@ export class ConnectionBudget {
     this.#check = onDemand(ports.scheduler, CHECK_MS, () => this.#checkProgress())
   }
 
-  /** The part of `messageBytes` that waits for subscribers. */
+  /** The part of `messageBytes` that waits for Node.js clients. */
   get publishedBytes(): number {
-    return this.messageBytes - this.changeBytes
+    return this.messageBytes - this.streamBytes.subscribe - this.streamBytes.watch
   }
 
   /**
-   * How many bytes of published messages may wait for all clients together, and as many of changes. The two count
-   * separately, because a few paused watchers would otherwise make every subscriber lose its bursts.
+   * The limit of each part of `streamBytes`. The parts and `publishedBytes` count separately, because a few paused
+   * receivers of one kind would otherwise make all others lose their bursts.
    */
   get messageBytesMax(): number {
-    return this.#isMemoryShort ? FLOOR_BYTES : this.replyBytesMax
+    return this.isRationed ? FLOOR_BYTES : this.replyBytesMax
+  }
+
+  get publishedBytesMax(): number {
+    if (this.isRationed) return FLOOR_BYTES
+    return this.replyBytesMax + Math.max(0, this.#laggingCount * RECEIVER_BYTES - this.#queuesBytes)
   }
 
   /** A shared message takes little memory while it waits, but each of its replies leaves garbage when it is sent. */
@@ -199,7 +211,7 @@ export class ConnectionBudget {
     const { memory } = this.#ports
     let spareBytes = memory.limitBytes
     while (spareBytes > FLOOR_BYTES && memory.isReserveLow(spareBytes)) spareBytes /= 2
-    return Math.floor(Math.max(spareBytes, this.messageBytesMax) / count)
+    return Math.floor(Math.max(spareBytes, this.#isMemoryShort ? FLOOR_BYTES : this.replyBytesMax) / count)
   }
 
   /** How many bytes the peers may send unasked to those connections that cannot stop reading. */
@@ -207,9 +219,14 @@ export class ConnectionBudget {
     return Math.max(FLOOR_BYTES, this.#ports.memory.limitBytes * WINDOWS_SHARE)
   }
 
-  /** Whether memory is short, and the connections and messages together hold more than is always allowed. */
-  get isOverdrawn(): boolean {
-    return this.heldBytes + this.messageBytes >= FLOOR_BYTES && this.#isMemoryShort
+  /** Whether the queues of messages get less room, because many receivers lag while memory is short. */
+  get isRationed(): boolean {
+    return this.#laggingCount > FEW_RECEIVERS && this.#isMemoryShort
+  }
+
+  /** Records that the queue of a subscriber or watcher now holds `bytes` instead of `formerBytes`. */
+  noteQueue(formerBytes: number, bytes: number): void {
+    this.#laggingCount += Number(bytes > ALLOWANCE_BYTES) - Number(formerBytes > ALLOWANCE_BYTES)
   }
 
   addWriteBytes(bytes: number): void {
@@ -375,7 +392,8 @@ export class ConnectionBudget {
       share.update()
       share.countWait(!this.#waiting.has(share) && share.holders.some((holder) => holder.awaitsPeer))
       const limitMs = isAnyHeldUp || share.pausedMs > STALL_MS ? STALL_MS : SLOW_LINK_STALL_MS
-      if (share.stalledMs > limitMs && this.isOverdrawn) this.#cancel(share, limitMs)
+      const isOverdue = share.stalledMs > limitMs
+      if (isOverdue && this.heldBytes >= FLOOR_BYTES && this.#isMemoryShort) this.#cancel(share, limitMs)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
     if (stalledBytes >= FLOOR_BYTES / 2) {

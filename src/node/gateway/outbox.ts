@@ -19,6 +19,7 @@ import {
   type SharedEncoding,
   type StreamContext,
   type StreamReply,
+  type StreamRequests,
 } from '../../wire/services/cache-streams.ts'
 import { type MakeReply, PiecewiseReply, WRITE_BYTES_MAX } from './piecewise-reply.ts'
 
@@ -27,6 +28,8 @@ const STREAM_BYTES_MAX = 1024 * 1024
 const STREAM_BYTES_GUARANTEED = 32 * 1024
 /** Streams take turns for room in the budget, so a short burst can queue up even for a reader that keeps pace. */
 const REPLIES_GUARANTEED = 3
+/** A watch that pauses keeps its last answer, which is small on a full node. This much more room makes up for that. */
+const WATCHES_EXTRA_BYTES = 4 * 1024 * 1024
 /**
  * Even a fast reader's reply waits on a busy node, so a reader lags only once the same reply has waited for this many
  * checks of the budget. The smaller number applies while the messages are far beyond their limit.
@@ -66,8 +69,8 @@ export interface Queued {
 export class Outbox implements Holder {
   /** The size of the reply that the connection has not taken yet, unless another stream holds that reply. */
   heldBytes = 0
-  /** Whether the replies are changes. Set it before the first one is queued. */
-  isWatch = false
+  /** Set it before the first reply is queued. */
+  method: keyof StreamRequests = 'subscribe'
   readonly awaitsPeer = true
   readonly cancel: (error: CacheError) => void
   readonly #send: StreamContext['send']
@@ -111,14 +114,16 @@ export class Outbox implements Holder {
 
   #isAtLimit(): boolean {
     const { budget } = this.#share
-    const hasMemory = (this.isWatch ? budget.changeBytes : budget.publishedBytes) < budget.messageBytesMax
-    const mayQueue = budget.replyBytes < budget.replyBytesMax || this.#queue.length < REPLIES_GUARANTEED
+    const extraBytes = this.method === 'watch' && !budget.isRationed ? WATCHES_EXTRA_BYTES : 0
+    const hasMemory = budget.streamBytes[this.method] < budget.messageBytesMax + extraBytes
+    const mayQueue =
+      budget.replyBytes < budget.replyBytesMax + extraBytes || this.#queue.length < REPLIES_GUARANTEED
     if (hasMemory && mayQueue) return this.#bytes >= STREAM_BYTES_MAX
     const sendingBytes = storedBytes(this.#sending)
     const isWaiting = sendingBytes > 0 || this.#state === 'awaiting-room'
     const lagChecks = budget.messageBytes < 2 * budget.replyBytesMax ? LAG_CHECKS : LAG_CHECKS_MIN
     const isLagging = isWaiting && budget.checkCount >= this.#movedAtCheck + lagChecks
-    if (isLagging && !hasMemory && budget.isOverdrawn) return this.#bytes + sendingBytes >= ALLOWANCE_BYTES
+    if (isLagging && !hasMemory && budget.isRationed) return this.#bytes + sendingBytes >= ALLOWANCE_BYTES
     // A reply that waits for room does not count, just as one that is being sent does not.
     const nextBytes = this.#state === 'awaiting-room' ? storedBytes(this.#queue[0]) : 0
     return this.#bytes - nextBytes >= STREAM_BYTES_GUARANTEED
@@ -265,11 +270,12 @@ export class Outbox implements Holder {
     content.queueCount += change
     const { budget } = this.#share
     const bytes = change * (REPLY_OVERHEAD_BYTES + content.bytes)
+    budget.noteQueue(this.#bytes, this.#bytes + bytes)
     this.#bytes += bytes
     budget.replyBytes += bytes
     const ownBytes = change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))
     budget.messageBytes += ownBytes
-    if (this.isWatch) budget.changeBytes += ownBytes
+    budget.streamBytes[this.method] += ownBytes
   }
 
   #hold(bytes: number): void {

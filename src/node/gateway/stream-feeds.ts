@@ -151,7 +151,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   const stream: WatchStream = { acceptLz4: request.acceptLz4, valueBytesMax, sharedChanges }
   const name = nameOrPattern(request.key, request.pattern, 'Watch needs a key or a pattern')
   const from = request.cursor
-  outbox.isWatch = true
+  outbox.method = 'watch'
   let changes = await ports.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {

@@ -2,6 +2,7 @@
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { partitionOf } from '../../../src/kernel/key.ts'
+import { FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
@@ -86,22 +87,21 @@ it.each([
 
 it('ten paused watches each queue 3,000 small changes, and leave room for the messages of subscribers', async () => {
   const { connections, open, write } = await start({ nodes: 1 })
-  vi.spyOn(connections, 'messageBytesMax', 'get').mockReturnValue(connections.replyBytesMax)
   const { take } = pausedConnection()
   for (let left = 10; left > 0; left--) open('{a}:*', take)
   const queue = vi.spyOn(Outbox.prototype, 'queue')
   onTestFinished(() => queue.mockRestore())
   await write(keysOf('{a}:', 3000), 50)
   expect(queue).toHaveBeenCalledTimes(30_000)
-  expect(connections.messageBytes).toBeLessThan(0.6 * connections.messageBytesMax)
+  expect(connections.messageBytes).toBeLessThan(0.6 * connections.replyBytesMax)
 })
 
-it('paused watches that have spent the budget for messages leave a subscriber its whole queue', async () => {
+it('a dozen paused watches leave a subscriber its whole queue', async () => {
   const { connections, open, write } = await start({ nodes: 1 })
   const { take } = pausedConnection()
   for (let left = 12; left > 0; left--) open('{a}:*', take)
   await write(keysOf('{a}:', 200), 10_000)
-  expect(connections.messageBytes).toBeGreaterThan(connections.messageBytesMax)
+  expect(connections.messageBytes).toBeGreaterThan(FLOOR_BYTES)
   const subscriber = new Outbox(vi.fn(), connections.open('subscriber'), vi.fn())
   let queuedCount = 0
   for (; !subscriber.isFull; queuedCount++) subscriber.add(() => ({ gap: {} }), 1024 - 256)
@@ -189,7 +189,7 @@ it('streams with a few changes leave most of the memory to a busy watch', async 
   expect(share.mock.calls.filter(([count]) => count < 6).length).toBeGreaterThan(0)
 })
 
-it('small answers show the partitions before and after a busy one equally soon', async () => {
+it('a busy partition does not hold back the others in small answers', async () => {
   const partitionCount = 256
   const { cluster, connections, open, write } = await start({ nodes: 1, node: { partitionCount } })
   vi.spyOn(connections, 'messageBytesForEachOf').mockReturnValue(0)
@@ -204,6 +204,40 @@ it('small answers show the partitions before and after a busy one equally soon',
   await cluster.time.advance(20_000)
   expect(received).toHaveLength(5002)
   const [before = 0, after = 0] = quiet.map((key) => received.indexOf(key))
-  expect(Math.abs(after - before)).toBeLessThan(50)
   expect(before).toBeLessThan(4000)
+  expect(after - before).toBeLessThan(100)
+})
+
+/** Starts a node whose watch gets small answers, and whose backlog holds about 200 of the test's changes. */
+async function startWithSmallBacklog() {
+  const node = await start({ nodes: 1, node: { partitionCount: 64, backlogBytes: 1_000_000 } })
+  vi.spyOn(node.connections, 'messageBytesForEachOf').mockReturnValue(0)
+  vi.spyOn(Outbox.prototype, 'isFull', 'get').mockReturnValue(true)
+  onTestFinished(() => void vi.restoreAllMocks())
+  const received = node.open('*', (onSent) => node.cluster.time.after(10, onSent))
+  await node.cluster.time.advance(100)
+  const value = { codec: Codec.bytes, bytes: Buffer.alloc(5000) }
+  const set = (keys: string[]) => node.cluster.run(node.cache.mset(keys.map((key) => [key, value] as const)))
+  return { time: node.cluster.time, received, set }
+}
+
+it('a slow watcher gets few gaps while the backlog overruns its partitions one after the other', async () => {
+  const { time, received, set } = await startWithSmallBacklog()
+  for (let round = 0; round < 40; round++) {
+    await set(keysOf(`${round}:`, 10))
+    await time.advance(20)
+  }
+  await time.advance(10_000)
+  expect(received.filter((key) => key === 'gap').length).toBeOneOf([1, 2, 3])
+})
+
+it('a busy partition that fills every small answer does not hide the gap of another', async () => {
+  const { time, received, set } = await startWithSmallBacklog()
+  await set(keysOf('{a}:', 20))
+  await set(keysOf('{b}:', 150))
+  for (let round = 0; round < 400 && !received.includes('gap'); round++) {
+    await set(keysOf('{a}:', 2))
+    await time.advance(15)
+  }
+  expect(received).toContain('gap')
 })

@@ -58,10 +58,11 @@ const kinds = fc.array(
   { minLength: 1, maxLength: 4 },
 )
 
-async function run(crowd: readonly Kind[], isReserveLow: boolean, writeBytes = 0) {
+async function run(crowd: readonly Kind[], isReserveLow: boolean, writeBytes = 0, messageBytes = 0) {
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isReserveLow })
   budget.addWriteBytes(writeBytes)
+  budget.messageBytes = messageBytes
   let peakBytes = 0
   const onGrown = (): void => {
     peakBytes = Math.max(peakBytes, budget.heldBytes)
@@ -98,8 +99,8 @@ it('while memory is not short, nobody waits and nobody is cancelled', async () =
   )
 })
 
-it('a few paused connections are not cancelled, however short memory is', async () => {
-  const { all } = await run([{ count: 100, stepsKib: [60], peerMs: 'paused' }], true)
+it('a few paused connections are not cancelled, however short memory is and however many messages wait', async () => {
+  const { all } = await run([{ count: 100, stepsKib: [60], peerMs: 'paused' }], true, 0, 2 * FLOOR_BYTES)
   expect(all.filter(({ end }) => end !== undefined)).toEqual([])
 })
 

@@ -22,22 +22,25 @@ function filled(budget: ConnectionBudget): { outbox: Outbox; taken: number } {
   return { outbox, taken }
 }
 
-it('queued replies are limited to 1 MiB per slow reader and about 16 MiB in total, and are freed on close', async () => {
-  const budget = budgetOf()
-  const readers = Array.from({ length: 40 }, () => filled(budget))
-  expect(readers.map(({ taken }) => taken)).toEqual([...Array(16).fill(64), ...Array(24).fill(2)])
-  const emptied = readers.map(({ outbox }) => outbox.whenEmpty())
-  for (const { outbox } of readers) {
-    outbox.close()
-    outbox.add(() => ({ gap: {} }))
-  }
-  await Promise.all(emptied)
-  expect(budget.messageBytes).toBe(0)
-})
+it.for([false, true])(
+  'replies are limited to 1 MiB per reader and about 16 MiB in total, and are freed on close (memory is short: %s)',
+  async (isShort) => {
+    const budget = budgetOf(undefined, { limitBytes: 2 ** 28, isReserveLow: () => isShort })
+    const readers = Array.from({ length: 40 }, () => filled(budget))
+    expect(readers.map(({ taken }) => taken)).toEqual([...Array(16).fill(64), ...Array(24).fill(2)])
+    const emptied = readers.map(({ outbox }) => outbox.whenEmpty())
+    for (const { outbox } of readers) {
+      outbox.close()
+      outbox.add(() => ({ gap: {} }))
+    }
+    await Promise.all(emptied)
+    expect([budget.messageBytes, budget.isRationed]).toEqual([0, false])
+  },
+)
 
 it.for([
-  { bytes: 10_000, readerCount: 9, lagMs: 1000 },
-  { bytes: 60_000, readerCount: 9, lagMs: 1000 },
+  { bytes: 10_000, readerCount: 40, lagMs: 1000 },
+  { bytes: 60_000, readerCount: 40, lagMs: 1000 },
   { bytes: 10_000, readerCount: 800, lagMs: 200 },
   { bytes: 60_000, readerCount: 800, lagMs: 200 },
 ])(
@@ -49,7 +52,7 @@ it.for([
     const paused = budget.open('paused')
     paused.add({ heldBytes: 20_000, proceed() {} })
     paused.update()
-    expect(budget.isOverdrawn).toBe(true)
+    expect(budget.isRationed).toBe(true)
     const sent: (() => void)[] = []
     const outbox = new Outbox(
       (_, done) => sent.push(done),
@@ -70,7 +73,7 @@ it.for([
 
 it('a reply that briefly waits for room leaves a place for the next one', () => {
   const budget = budgetOf(new VirtualTime(), { limitBytes: 2 ** 28, isReserveLow: () => true })
-  for (let count = 0; count < 9; count++) filled(budget)
+  for (let count = 0; count < 40; count++) filled(budget)
   const other = budget.open('other')
   other.add({ heldBytes: FLOOR_BYTES, proceed() {} })
   other.update()
@@ -111,7 +114,7 @@ it('a message that waits for many streams counts once, until the last of them ha
   expect([budget.messageBytes, budget.replyBytes]).toEqual([0, 0])
 })
 
-it('slow streams that share their messages keep a place for a third one on an overdrawn node', async () => {
+it('slow streams that share their messages keep a place for a third one on a full node', async () => {
   const time = new VirtualTime()
   const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
   const contents = [1, 2].map(() => ({ bytes: 60_000, queueCount: 0 }))
@@ -128,7 +131,6 @@ it('slow streams that share their messages keep a place for a third one on an ov
     return outbox
   })
   await time.advance(1000)
-  expect(budget.isOverdrawn).toBe(true)
   expect(outboxes.filter(({ isFull }) => isFull)).toEqual([])
   budget.close()
 })

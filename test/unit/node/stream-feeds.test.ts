@@ -157,7 +157,9 @@ it('each watcher gets its own keys, values and cursors, whichever changes it sha
         })
         expect(watchers[at]?.replies).toEqual(expected)
       }
-      expect([node.budget.heldBytes, node.budget.messageBytes, node.budget.changeBytes]).toEqual([0, 0, 0])
+      expect([node.budget.heldBytes, node.budget.messageBytes, node.budget.streamBytes.watch]).toEqual([
+        0, 0, 0,
+      ])
     },
   )
   await fc.assert(property, { numRuns: 50 })

@@ -140,7 +140,7 @@ it('a watch that is given a cursor from another region emits a "missed" event, a
   const again = await cluster.run(cache.watch({ pattern: '*' }, { from: cursor }))
   expect(withoutCursors(await read(again, 1))).toEqual([{ type: 'missed' }])
   await cluster.run(cache.set('b', 2))
-  // Skip further `missed` events, because each partition sends a separate event.
+  // Skip further `missed` events, because each node sends a separate event.
   for (;;) {
     const [change] = withoutCursors(await read(again, 1))
     if ((change as Change).type === 'missed') continue

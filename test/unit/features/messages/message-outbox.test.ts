@@ -59,21 +59,43 @@ function nodeWith(isReserveLow = false) {
 }
 
 it.for([
-  [false, 16 * MIB + 100 * 128 * 1024],
+  [false, 12 * MIB + 100 * 704 * 1024],
   [true, 8 * MIB + 100 * 16 * 1024],
 ] as const)(
   'fast clients get all messages when slow ones have used the budget (memory is short: %s)',
   ([isShort, bytesMax]) => {
     const { budget, publish, slowClients } = nodeWith(isShort)
     const [slow, quick] = [slowClients(100), new Client(budget)]
-    for (let n = 0; n < 10; n++) for (const client of [...slow, quick]) publish([client])
+    for (let n = 0; n < 20; n++) for (const client of [...slow, quick]) publish([client])
     expect(slow.filter(({ subscription }) => subscription.lost === 0)).toEqual([])
-    expect([quick.sent.length, quick.subscription.lost]).toEqual([10, 0])
+    expect([quick.sent.length, quick.subscription.lost]).toEqual([20, 0])
     expect(budget.messageBytes).toBeLessThan(bytesMax)
     for (const { outbox } of slow) outbox.close()
     expect(budget.messageBytes).toBe(0)
   },
 )
+
+it.for([1, 4, 5, 12, 32])('%i slow clients can queue as much on a full node as on an empty one', (count) => {
+  const [onFull, onEmpty] = [true, false].map((isShort) => {
+    const { budget, publish, slowClients } = nodeWith(isShort)
+    const slow = slowClients(count)
+    for (let n = 0; n < 100; n++) for (const client of slow) publish([client])
+    return budget.messageBytes / MIB
+  })
+  expect(onFull).toBe(onEmpty)
+  expect(onFull).toBeGreaterThan(Math.min(3.9 * count, Math.max(15.9, 12 + count / 2)))
+})
+
+it('messages are rationed only while many clients lag', () => {
+  const { budget, publish, slowClients } = nodeWith(true)
+  const slow = slowClients(34)
+  publish(slow)
+  const [closed, drained] = slow as [Client, Client]
+  closed.outbox.close()
+  expect(budget.isRationed).toBe(true)
+  drained.outbox.drained()
+  expect(budget.isRationed).toBe(false)
+})
 
 it('a message for many slow clients counts once', () => {
   const { budget, publish, slowClients } = nodeWith(true)
@@ -106,20 +128,23 @@ it.for([
 it('a client is notified of a lost message, even if no further message is published', () => {
   const { budget, publish } = nodeWith()
   const client = new Client(budget)
-  budget.messageBytes = budget.messageBytesMax
+  budget.messageBytes = budget.publishedBytesMax
   publish([client], new Uint8Array(200_000))
   expect(client.sent).toHaveLength(1)
   const r = new ByteReader(client.sent[0] as Uint8Array)
   expect([r.uint8(), r.varint(), r.varint(), r.remaining]).toEqual([expect.any(Number), 7, 1, 0])
 })
 
-it('the changes that wait for paused watchers take no room from a subscriber', () => {
-  const { budget, publish } = nodeWith(true)
-  const client = new Client(budget)
-  budget.changeBytes = 2 * budget.messageBytesMax
-  budget.messageBytes = budget.changeBytes
-  publish([client], new Uint8Array(200_000))
-  client.endTurn()
-  expect(client.subscription.lost).toBe(0)
-  expect(Buffer.concat(client.sent).length).toBeGreaterThan(200_000)
-})
+it.for(['watch', 'subscribe'] as const)(
+  'paused gRPC streams (%s) take no room from a subscriber',
+  (method) => {
+    const { budget, publish } = nodeWith(true)
+    const client = new Client(budget)
+    budget.streamBytes[method] = 2 * budget.messageBytesMax
+    budget.messageBytes = budget.streamBytes[method]
+    publish([client], new Uint8Array(200_000))
+    client.endTurn()
+    expect(client.subscription.lost).toBe(0)
+    expect(Buffer.concat(client.sent).length).toBeGreaterThan(200_000)
+  },
+)
