@@ -134,7 +134,7 @@ export class MessageOutbox implements Holder {
   }
 
   #setQueuedBytes(bytes: number): void {
-    this.#share.budget.noteQueue(this.#queuedBytes, bytes)
+    this.#share.budget.noteQueue('clients', this.#queuedBytes, bytes)
     this.#queuedBytes = bytes
   }
 

@@ -16,7 +16,7 @@
  *   hold half of the floor, the other connections have half a floor of their own, for which they do not queue. A feed
  *   that waits for room sends its reply in pieces meanwhile (reply-leases.ts), and so never needs to overtake.
  * - A connection is cancelled only while memory is short and the connections hold FLOOR_BYTES, and only if it has waited
- *   STALL_MS for its own peer. Waiting messages have limits of their own, and get nobody cancelled. A stream whose TCP
+ *   STALL_MS for its own peer. Queued messages have limits of their own, and do not count for that. A stream whose TCP
  *   connection is full may be on a slow link, so it has SLOW_LINK_STALL_MS unless it keeps a call waiting.
  * - Streams that share a TCP connection each count as a connection (sibling-streams.ts). A TCP connection whose
  *   streams hold much is *crowded*, and can keep the floor occupied for long. Other connections therefore go first, and
@@ -61,8 +61,12 @@ const MESSAGES_SHARE = 1 / 16
 const MESSAGES_BYTES_MIN = 16 * MIB
 /** Messages are rationed only if more receivers than this lag. The queues of fewer ones cost a node few entries. */
 const FEW_RECEIVERS = 32
-/** A connection buffers this much until the budget is congested. From then on, its messages get that room instead. */
-const RECEIVER_BYTES = 576 * 1024
+/**
+ * The connection of a Node.js client buffers this much until the budget is congested. From then on, its messages get that
+ * room instead, up to a share of the limit for all clients. The node may fill before those messages leave.
+ */
+const CLIENT_BYTES = 576 * 1024
+const CLIENTS_SHARE = 1 / 8
 const WINDOWS_SHARE = 1 / 32
 /** A peer that moves 0.5 MB/s shows progress within this time, because it has at most 1 MiB to take in one piece. */
 export const STALL_MS = 2000
@@ -153,8 +157,8 @@ export class ConnectionBudget {
   #writeBytes = 0
   /** The part of `heldBytes` that feeds hold. */
   #feedBytes = 0
-  /** The number of subscribers and watchers for which more than the allowance waits. */
-  #laggingCount = 0
+  /** The numbers of receivers for which more than the allowance waits at this moment. */
+  readonly #lagging = { clients: 0, streams: 0 }
   readonly #ports: ConnectionBudgetPorts
   readonly #queuesBytes: number
   readonly #large = new Set<ConnectionShare>()
@@ -192,7 +196,8 @@ export class ConnectionBudget {
 
   get publishedBytesMax(): number {
     if (this.isRationed) return FLOOR_BYTES
-    return this.replyBytesMax + Math.max(0, this.#laggingCount * RECEIVER_BYTES - this.#queuesBytes)
+    const extraBytes = Math.max(0, this.#lagging.clients * CLIENT_BYTES - this.#queuesBytes)
+    return this.replyBytesMax + Math.min(extraBytes, this.#ports.memory.limitBytes * CLIENTS_SHARE)
   }
 
   /** A shared message takes little memory while it waits, but each of its replies leaves garbage when it is sent. */
@@ -221,12 +226,12 @@ export class ConnectionBudget {
 
   /** Whether the queues of messages get less room, because many receivers lag while memory is short. */
   get isRationed(): boolean {
-    return this.#laggingCount > FEW_RECEIVERS && this.#isMemoryShort
+    return this.#lagging.clients + this.#lagging.streams > FEW_RECEIVERS && this.#isMemoryShort
   }
 
-  /** Records that the queue of a subscriber or watcher now holds `bytes` instead of `formerBytes`. */
-  noteQueue(formerBytes: number, bytes: number): void {
-    this.#laggingCount += Number(bytes > ALLOWANCE_BYTES) - Number(formerBytes > ALLOWANCE_BYTES)
+  /** Records that the queue of a Node.js client or a plain gRPC stream now holds `bytes` instead of `formerBytes`. */
+  noteQueue(kind: 'clients' | 'streams', formerBytes: number, bytes: number): void {
+    this.#lagging[kind] += Number(bytes > ALLOWANCE_BYTES) - Number(formerBytes > ALLOWANCE_BYTES)
   }
 
   addWriteBytes(bytes: number): void {

@@ -270,7 +270,7 @@ export class Outbox implements Holder {
     content.queueCount += change
     const { budget } = this.#share
     const bytes = change * (REPLY_OVERHEAD_BYTES + content.bytes)
-    budget.noteQueue(this.#bytes, this.#bytes + bytes)
+    budget.noteQueue('streams', this.#bytes, this.#bytes + bytes)
     this.#bytes += bytes
     budget.replyBytes += bytes
     const ownBytes = change * (REPLY_OVERHEAD_BYTES + (isAlone ? content.bytes : 0))

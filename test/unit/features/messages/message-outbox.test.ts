@@ -59,7 +59,7 @@ function nodeWith(isReserveLow = false) {
 }
 
 it.for([
-  [false, 12 * MIB + 100 * 704 * 1024],
+  [false, 48 * MIB + 100 * 128 * 1024],
   [true, 8 * MIB + 100 * 16 * 1024],
 ] as const)(
   'fast clients get all messages when slow ones have used the budget (memory is short: %s)',
@@ -85,6 +85,21 @@ it.for([1, 4, 5, 12, 32])('%i slow clients can queue as much on a full node as o
   expect(onFull).toBe(onEmpty)
   expect(onFull).toBeGreaterThan(Math.min(3.9 * count, Math.max(15.9, 12 + count / 2)))
 })
+
+it.for([
+  { clientCount: 7, streamCount: 1000, mibMax: 16.1 },
+  { clientCount: 40, streamCount: 400, mibMax: 35 },
+  { clientCount: 300, streamCount: 0, mibMax: 48 + 300 / 8 },
+])(
+  '$clientCount slow clients beside $streamCount slow gRPC streams queue less than $mibMax MiB on an empty node',
+  ({ clientCount, streamCount, mibMax }) => {
+    const { budget, publish, slowClients } = nodeWith()
+    for (let left = streamCount; left > 0; left--) budget.noteQueue('streams', 0, 100_000)
+    const slow = slowClients(clientCount)
+    for (let n = 0; n < 70; n++) for (const client of slow) publish([client])
+    expect(budget.messageBytes / MIB).toBeLessThan(mibMax)
+  },
+)
 
 it('messages are rationed only while many clients lag', () => {
   const { budget, publish, slowClients } = nodeWith(true)
