@@ -82,6 +82,7 @@ export class StreamFeatures implements StreamPorts {
         features.messages.unsubscribe(context, this.#outbox)
         return
       case 'watch':
+        this.#connection.share.noteWatch()
         features.watches.watch(context)
         return
       case 'lock':

@@ -90,6 +90,7 @@ export class ConnectionShare implements Sibling {
   /** Must be set before the connection holds anything. */
   isFeed = false
   sentBytesAtCheck = 0
+  #isWatcher = false
 
   constructor(budget: ConnectionBudget, address: string) {
     this.budget = budget
@@ -104,8 +105,19 @@ export class ConnectionShare implements Sibling {
     const at = this.holders.indexOf(holder)
     if (at < 0) return
     this.holders.splice(at, 1)
-    if (this.holders.length === 0) this.budget.connectionCount--
+    if (this.holders.length === 0) {
+      this.budget.connectionCount--
+      if (this.#isWatcher) this.budget.watcherCount--
+      this.#isWatcher = false
+    }
     this.update()
+  }
+
+  /** Counts the connection as a watcher until it ends. */
+  noteWatch(): void {
+    if (this.#isWatcher || this.holders.length === 0) return
+    this.#isWatcher = true
+    this.budget.watcherCount++
   }
 
   /** Counts the bytes again. Fewer bytes than before count as progress. */
@@ -149,6 +161,8 @@ export class ConnectionBudget {
   /** The size of the replies that wait for plain gRPC streams. Here, a message counts for each of its streams. */
   replyBytes = 0
   connectionCount = 0
+  /** The number of connections that have watched entries. */
+  watcherCount = 0
   isCongested = false
   /** The number of checks for progress so far. They run every CHECK_MS while much waits. */
   checkCount = 0
@@ -205,10 +219,10 @@ export class ConnectionBudget {
     return Math.max(MESSAGES_BYTES_MIN, this.#ports.memory.limitBytes * MESSAGES_SHARE)
   }
 
-  /** How many bytes the node may produce for each connection at once, when all of them may ask at the same moment. */
+  /** How many bytes the node may produce for each watcher at once, when all of them may ask at the same moment. */
   get portionBytes(): number {
     if (!this.#isMemoryShort) return Number.POSITIVE_INFINITY
-    return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / this.connectionCount)
+    return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / this.watcherCount)
   }
 
   /** Divides the budget for messages, or the node's free memory if that is more, among `count` receivers. */

@@ -270,7 +270,7 @@ export class Gateway implements api.CacheService {
     throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 
-  /** Waits while the budget is overdrawn. A call that deletes what it returns must wait before it deletes. */
+  /** Waits while unary calls exceed their budget. A call that deletes what it returns must wait before it deletes. */
   async #awaitBudget({ signal }: api.CallContext): Promise<void> {
     await this.#transfers?.take('reply', signal, 0)
   }

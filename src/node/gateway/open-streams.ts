@@ -103,6 +103,7 @@ export class OpenStreams {
       call.reset()
     }
     const outbox = new Outbox(send, share, cancel, wire)
+    if (method === 'watch') share.noteWatch()
     signal.addEventListener('abort', () => outbox.close())
     let checkPermission: (() => void) | undefined
     const checkTimer = everyAligned(scheduler, CHECK_INTERVAL_MS, () => {

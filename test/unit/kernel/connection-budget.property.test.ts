@@ -110,10 +110,26 @@ it.for([false, true])(
     const budget = budgetOf(new VirtualTime(), { limitBytes: 2 ** 30, isReserveLow: () => isShort })
     const share = budget.open('paused')
     share.add({ heldBytes: 5000 * KIB, awaitsPeer: true, proceed() {} })
+    share.noteWatch()
     share.update()
     expect(budget.portionBytes).toBeGreaterThan(1000 * KIB)
   },
 )
+
+it('only connections that watch make the portions of a full node smaller, and only until they end', () => {
+  const budget = budgetOf(new VirtualTime(), { limitBytes: 2 ** 30, isReserveLow: () => true })
+  const holder = { heldBytes: 0, proceed() {} }
+  const shares = Array.from({ length: 300 }, (_, at) => budget.open(`client:${at}`))
+  for (const share of shares) share.add(holder)
+  const watchers = shares.slice(0, 64)
+  for (const share of [...watchers, ...watchers]) share.noteWatch()
+  expect(budget.portionBytes).toBe(32 * KIB)
+  for (const share of shares.slice(16)) {
+    share.remove(holder)
+    share.noteWatch()
+  }
+  expect(budget.portionBytes).toBe(128 * KIB)
+})
 
 const SMALL_BEFORE_LARGE: Kind[] = [
   { count: 0, stepsKib: [20, 20, 20], peerMs: 300 },
