@@ -140,6 +140,7 @@ export class Watches {
     }
     if (this.#waitingRequests.length === 0) this.#polledBacklogEnd = replicator.backlog.end
     this.#refillBudget()
+    this.#sizeAnswers(1)
     if (this.#read(request, undefined) || waitMs === 0) {
       this.#sendAnswer(request)
       return
@@ -166,6 +167,10 @@ export class Watches {
     this.#recordsLeft = RECORDS_MAX
   }
 
+  #sizeAnswers(count: number): void {
+    this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes(count))
+  }
+
   /** Answers the waiting requests that have news or are due. @returns whether any request still waits */
   #poll(): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
@@ -173,6 +178,8 @@ export class Watches {
     const changed = this.#takeChangedPartitions()
     const waiting = this.#waitingRequests
     this.#waitingRequests = []
+    // One write can end all waits, even of one paused client with hundreds of watches.
+    this.#sizeAnswers(waiting.length)
     const skippedRequests: Request[] = []
     for (const request of waiting) {
       const { settled, deadlineMs } = request.answer
@@ -225,7 +232,6 @@ export class Watches {
     this.#sections.clear()
     this.#sectionCount = 0
     this.#changeCount = 0
-    this.#answerBytesTarget = Math.min(ANSWER_BYTES_TARGET, this.#ports.connections.portionBytes)
     if (changed === undefined || changed.size > cursors.size) {
       const order = this.#orderOfSmallAnswer(request)
       for (let step = 0; step < cursors.size; step++) {

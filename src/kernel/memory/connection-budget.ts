@@ -219,10 +219,10 @@ export class ConnectionBudget {
     return Math.max(MESSAGES_BYTES_MIN, this.#ports.memory.limitBytes * MESSAGES_SHARE)
   }
 
-  /** How many bytes the node may produce for each watcher at once, when all of them may ask at the same moment. */
-  get portionBytes(): number {
+  /** How large an answer to a watch may be, if the node may produce this many at once, or one for each watcher. */
+  portionBytes(answerCount: number): number {
     if (!this.#isMemoryShort) return Number.POSITIVE_INFINITY
-    return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / this.watcherCount)
+    return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / Math.max(answerCount, this.watcherCount))
   }
 
   /** Divides the budget for messages, or the node's free memory if that is more, among `count` receivers. */

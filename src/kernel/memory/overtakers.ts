@@ -5,7 +5,8 @@
  * the crowd: the newest one, and the one that has made most progress since the budget became congested.
  *
  * Invariants:
- * - An overtaker grows only while all connections hold less than two floors.
+ * - An overtaker grows only while all connections hold less than one floor more than their least total during this stall.
+ *   That total counts as at least one floor. It is larger if they took their bytes before memory became short.
  * - The right to overtake ends soon after the stall, so that overtakers cannot starve the queue.
  */
 
@@ -19,6 +20,7 @@ export class Overtakers<Connection> {
   /** How often each connection has given bytes back during this congestion. */
   readonly #progressCounts = new Map<Connection, number>()
   #checksWithoutStall = 0
+  #leastBytes = Number.POSITIVE_INFINITY
 
   constructor(floorBytes: number, totalBytes: () => number) {
     this.#floorBytes = floorBytes
@@ -39,6 +41,7 @@ export class Overtakers<Connection> {
    */
   choose(waiting: readonly Connection[], proceed: (connection: Connection) => void): void {
     this.#checksWithoutStall = 0
+    this.#leastBytes = Math.min(this.#leastBytes, this.#totalBytes())
     const newest = waiting.at(-1)
     if (newest === undefined) return
     let busiest: Connection = newest
@@ -51,7 +54,7 @@ export class Overtakers<Connection> {
   }
 
   noteNoStall(): void {
-    if (++this.#checksWithoutStall > CHECKS_AFTER_STALL) this.#chosen.clear()
+    if (++this.#checksWithoutStall > CHECKS_AFTER_STALL) this.#endStall()
   }
 
   forget(connection: Connection): void {
@@ -61,12 +64,17 @@ export class Overtakers<Connection> {
 
   /** Called when the congestion has ended. */
   clear(): void {
-    this.#chosen.clear()
+    this.#endStall()
     this.#progressCounts.clear()
   }
 
+  #endStall(): void {
+    this.#chosen.clear()
+    this.#leastBytes = Number.POSITIVE_INFINITY
+  }
+
   get #hasRoom(): boolean {
-    return this.#totalBytes() < 2 * this.#floorBytes
+    return this.#totalBytes() < Math.max(this.#floorBytes, this.#leastBytes) + this.#floorBytes
   }
 
   #progressOf(connection: Connection): number {

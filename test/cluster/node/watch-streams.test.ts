@@ -2,7 +2,7 @@
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { partitionOf } from '../../../src/kernel/key.ts'
-import { FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
+import { ConnectionBudget, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
@@ -240,4 +240,19 @@ it('a busy partition that fills every small answer does not hide the gap of anot
     await time.advance(15)
   }
   expect(received).toContain('gap')
+})
+
+it('a node sizes its answers by the connections that watch, and by the watches that wait', async () => {
+  const { cluster, cache, connections, open, write } = await start({ nodes: 1 })
+  await cluster.run((await cluster.connect()).get('idle'))
+  for (let left = 20; left > 0; left--) await cluster.run(cache.watch({ pattern: '{a}:*' }))
+  open('{a}:*')
+  const portion = vi.spyOn(ConnectionBudget.prototype, 'portionBytes')
+  onTestFinished(() => portion.mockRestore())
+  await write(['{a}:1'], 10)
+  expect(portion).toHaveBeenCalledWith(21)
+  // The test's gRPC streams have a budget of their own.
+  expect([(portion.mock.contexts[0] as ConnectionBudget).watcherCount, connections.watcherCount]).toEqual([
+    1, 1,
+  ])
 })

@@ -112,7 +112,7 @@ it.for([false, true])(
     share.add({ heldBytes: 5000 * KIB, awaitsPeer: true, proceed() {} })
     share.noteWatch()
     share.update()
-    expect(budget.portionBytes).toBeGreaterThan(1000 * KIB)
+    expect(budget.portionBytes(1)).toBeGreaterThan(1000 * KIB)
   },
 )
 
@@ -123,13 +123,39 @@ it('only connections that watch make the portions of a full node smaller, and on
   for (const share of shares) share.add(holder)
   const watchers = shares.slice(0, 64)
   for (const share of [...watchers, ...watchers]) share.noteWatch()
-  expect(budget.portionBytes).toBe(32 * KIB)
+  expect(budget.portionBytes(1)).toBe(32 * KIB)
   for (const share of shares.slice(16)) {
     share.remove(holder)
     share.noteWatch()
   }
-  expect(budget.portionBytes).toBe(128 * KIB)
+  expect(budget.portionBytes(1)).toBe(128 * KIB)
 })
+
+it.for([10, 16, 60])(
+  'a client overtakes paused ones that took %i MiB before memory became short',
+  async (mib) => {
+    const time = new VirtualTime()
+    let isShort = false
+    const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isShort })
+    let peakBytes = 0
+    const start = (stepKib: number, peerMs: Kind['peerMs']) => {
+      const connection = connect({ count: 1, stepsKib: [stepKib], peerMs }, budget, time, () => {
+        peakBytes = Math.max(peakBytes, budget.heldBytes)
+      })
+      connection.proceed()
+      return connection
+    }
+    for (let left = mib; left > 0; left--) start(1024, 'paused')
+    isShort = true
+    const client = start(200, 5)
+    await time.advance(STALL_MS / 4)
+    expect(client.end).toBe('finished')
+    for (let left = 100; left > 0; left--) start(1024, 'paused')
+    await time.advance(10 * STALL_MS)
+    expect(peakBytes).toBeLessThanOrEqual((mib + 1) * KIB * KIB + FLOOR_BYTES)
+    budget.close()
+  },
+)
 
 const SMALL_BEFORE_LARGE: Kind[] = [
   { count: 0, stepsKib: [20, 20, 20], peerMs: 300 },
@@ -185,7 +211,9 @@ async function cancelledOn(
     share.add(stream)
     share.update()
   }
-  if (isOtherWaiting) connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {}).proceed()
+  // Two clients overtake at each check, so it takes many to keep one waiting.
+  for (let left = isOtherWaiting ? 100 : 0; left > 0; left--)
+    connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {}).proceed()
   for (let ms = 0; ms < forMs; ms += everyMs) {
     await time.advance(everyMs)
     sentBytes += kib * KIB
