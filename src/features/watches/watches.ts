@@ -46,6 +46,11 @@ const VALUES_BYTES_MAX = 256 * 1024
 /** If a client's `bytesMax` is at least this, its answers hold about as many small changes as those without a limit. */
 const AMPLE_BYTES_MIN = 2 * 1024 * 1024
 /**
+ * One write can end the waits of hundreds of watches of a paused client. So a client gets only about this much of such answers
+ * until its next WATCH request shows that it reads them.
+ */
+const UNREAD_BYTES_MAX = 2 * 1024 * 1024
+/**
  * The most log records that all watches together read in one polling period, so that other requests are not held up.
  */
 const RECORDS_MAX = 5000
@@ -75,6 +80,12 @@ interface Request {
   /** The client's limit for the memory that the decoded answer takes. */
   readonly bytesMax: number
   readonly answer: Outcome
+  readonly client: WatchingClient
+}
+
+interface WatchingClient {
+  /** The size of the answers to waiting requests that it has been sent since its last request. */
+  unreadBytes: number
 }
 
 /** A change inside a record. */
@@ -93,6 +104,7 @@ export class Watches {
   readonly #reader: LogReader
   readonly #pollTimer: SleepingTimer
   #waitingRequests: Request[] = []
+  readonly #clients = new WeakMap<OperationContext['stream'], WatchingClient>()
   readonly #effect = new Effect()
   readonly #recordBuffer = new ByteWriter(4096)
   readonly #sections = new ByteWriter(4096)
@@ -119,7 +131,7 @@ export class Watches {
    * WATCH: answers with the changes after the given positions, at once or when there are some.
    * @throws CacheError when this node does not serve the partition that the operation names
    */
-  watch({ op, body, requestId, sink, canWait, access }: OperationContext): void {
+  watch({ op, body, requestId, sink, canWait, access, stream }: OperationContext): void {
     const { replicator, clock } = this.#ports
     this.#ports.primaryOf(op)
     if (this.#waitingRequests.length >= WAITING_MAX) {
@@ -129,6 +141,9 @@ export class Watches {
     const answer = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + waitMs)
     answer.applied = false
     const name = body.slice(op.keyStart, op.keyEnd)
+    const client = this.#clients.get(stream) ?? { unreadBytes: 0 }
+    this.#clients.set(stream, client)
+    client.unreadBytes = 0
     const request: Request = {
       regionId: op.regionId,
       pattern: op.mode === NameKind.pattern ? new Glob(name) : undefined,
@@ -137,6 +152,7 @@ export class Watches {
       cursors: new Cursors(op, body),
       bytesMax: op.bytesMax,
       answer,
+      client,
     }
     if (this.#waitingRequests.length === 0) this.#polledBacklogEnd = replicator.backlog.end
     this.#refillBudget()
@@ -178,15 +194,16 @@ export class Watches {
     const changed = this.#takeChangedPartitions()
     const waiting = this.#waitingRequests
     this.#waitingRequests = []
-    // One write can end all waits, even of one paused client with hundreds of watches.
     this.#sizeAnswers(waiting.length)
     const skippedRequests: Request[] = []
     for (const request of waiting) {
       const { settled, deadlineMs } = request.answer
       if (settled) continue
       const hasBudget = this.#recordsLeft > 0
-      if (this.#read(request, changed) || deadlineMs <= nowMs) this.#sendAnswer(request)
-      else if (hasBudget) this.#waitingRequests.push(request)
+      if (this.#read(request, changed) || deadlineMs <= nowMs) {
+        request.client.unreadBytes += this.#sections.length
+        this.#sendAnswer(request)
+      } else if (hasBudget) this.#waitingRequests.push(request)
       else skippedRequests.push(request)
     }
     // Requests for which no budget was left come first in the next poll.
@@ -277,7 +294,8 @@ export class Watches {
       this.#writeEmptySection(cursor, SectionState.known)
       return
     }
-    if (this.#isAnswerFull(request) || this.#recordsLeft <= 0) {
+    const isClientBehind = request.client.unreadBytes > UNREAD_BYTES_MAX
+    if (isClientBehind || this.#isAnswerFull(request) || this.#recordsLeft <= 0) {
       this.#unfinishedPartitions.add(cursor.partition)
       return
     }

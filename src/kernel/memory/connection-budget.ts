@@ -219,7 +219,7 @@ export class ConnectionBudget {
     return Math.max(MESSAGES_BYTES_MIN, this.#ports.memory.limitBytes * MESSAGES_SHARE)
   }
 
-  /** How large an answer to a watch may be, if the node may produce this many at once, or one for each watcher. */
+  /** How large an answer to a watch may be, if the node may produce `answerCount` at once, or one for each watcher. */
   portionBytes(answerCount: number): number {
     if (!this.#isMemoryShort) return Number.POSITIVE_INFINITY
     return Math.max(ALLOWANCE_BYTES / 2, FLOOR_BYTES / 4 / Math.max(answerCount, this.watcherCount))
@@ -415,7 +415,8 @@ export class ConnectionBudget {
       if (isOverdue && this.heldBytes >= FLOOR_BYTES && this.#isMemoryShort) this.#cancel(share, limitMs)
       if (share.stalledMs > CHECK_MS) stalledBytes += share.bytes
     }
-    if (stalledBytes >= FLOOR_BYTES / 2) {
+    if (!this.#isMemoryShort) this.#overtakers.noteSpareMemory()
+    else if (stalledBytes >= FLOOR_BYTES / 2) {
       const candidates = [...this.#waiting].filter((share) => !share.isFeed && !this.#isCrowded(share))
       this.#overtakers.choose(candidates, (share) => this.#proceed(share))
     } else this.#overtakers.noteNoStall()

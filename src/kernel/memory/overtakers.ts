@@ -5,8 +5,8 @@
  * the crowd: the newest one, and the one that has made most progress since the budget became congested.
  *
  * Invariants:
- * - An overtaker grows only while all connections hold less than one floor more than their least total during this stall.
- *   That total counts as at least one floor. It is larger if they took their bytes before memory became short.
+ * - An overtaker grows only while all connections hold less than one floor more than their least total since memory
+ *   became short in this stall. That total counts as at least one floor.
  * - The right to overtake ends soon after the stall, so that overtakers cannot starve the queue.
  */
 
@@ -51,6 +51,11 @@ export class Overtakers<Connection> {
       this.#chosen.add(one)
       proceed(one)
     }
+  }
+
+  /** Called by each check that finds memory not short. Nobody needs to overtake then, and the total may still grow. */
+  noteSpareMemory(): void {
+    this.#endStall()
   }
 
   noteNoStall(): void {

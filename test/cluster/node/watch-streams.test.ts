@@ -5,6 +5,7 @@ import { partitionOf } from '../../../src/kernel/key.ts'
 import { ConnectionBudget, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
+import { Outcome } from '../../../src/replication/state/clients/outcome.ts'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { Codec } from '../../../src/wire/operations.ts'
 import type { WatchReply } from '../../../src/wire/services/cache-streams.ts'
@@ -255,4 +256,21 @@ it('a node sizes its answers by the connections that watch, and by the watches t
   expect([(portion.mock.contexts[0] as ConnectionBudget).watcherCount, connections.watcherCount]).toEqual([
     1, 1,
   ])
+})
+
+it('a client gets the answers of many waiting watches in portions, and all of them', async () => {
+  const { cluster, cache, write } = await start({ nodes: 1 })
+  const watches = await cluster.run(Promise.all(Array.from({ length: 200 }, () => cache.watch('k'))))
+  const changes = watches.map((watch) => watch[Symbol.asyncIterator]().next())
+  const sentAt: number[] = []
+  const { complete } = Outcome.prototype
+  const spy = vi.spyOn(Outcome.prototype, 'complete').mockImplementation(function (this: Outcome) {
+    if ((this.payload?.length ?? 0) > 60_000) sentAt.push(cluster.time.monotonicMs())
+    complete.call(this)
+  })
+  onTestFinished(() => spy.mockRestore())
+  await write(['k'], 60_000)
+  expect((await Promise.all(changes)).filter(({ value }) => value?.type === 'set')).toHaveLength(200)
+  const counts = [...new Set(sentAt)].map((ms) => sentAt.filter((one) => one === ms).length)
+  expect(counts).toEqual([35, 35, 35, 35, 35, 25])
 })

@@ -145,7 +145,9 @@ it.for([10, 16, 60])(
       connection.proceed()
       return connection
     }
-    for (let left = mib; left > 0; left--) start(1024, 'paused')
+    for (let left = 5; left > 0; left--) start(1024, 'paused')
+    await time.advance(STALL_MS / 4)
+    for (let left = mib - 5; left > 0; left--) start(1024, 'paused')
     isShort = true
     const client = start(200, 5)
     await time.advance(STALL_MS / 4)
