@@ -82,8 +82,7 @@ export class StreamFeatures implements StreamPorts {
         features.messages.unsubscribe(context, this.#outbox)
         return
       case 'watch':
-        this.#connection.share.noteWatch()
-        features.watches.watch(context)
+        features.watches.watch(context, this.#connection.share)
         return
       case 'lock':
         features.lockRequests.execute(context)

@@ -3,8 +3,8 @@
  * changes of the watched keys, in one section per partition. The changes are read from the backlog, which holds the
  * node's newest log records. So nothing is queued for a client, however slow it is.
  *
- * Without news the answer waits, at most for the time that the client gave. One timer polls for all waiting requests,
- * so watches add no work to writes.
+ * Without news, or while the client has not taken earlier answers (unread-answers.ts), the answer waits, at most for the
+ * time that the client gave. One timer polls for all waiting requests, so watches add no work to writes.
  */
 
 import type { Engine } from '../../engine/engine.ts'
@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob/glob.ts'
-import type { ConnectionBudget } from '../../kernel/memory/connection-budget.ts'
+import type { ConnectionBudget, ConnectionShare } from '../../kernel/memory/connection-budget.ts'
 import { SeededRandom } from '../../kernel/random.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from '../../replication/log/effects.ts'
@@ -31,6 +31,7 @@ import type { UnacknowledgedChanges } from '../near-caches/unacknowledged-change
 import { type Cursor, Cursors, NO_SEQUENCE } from './cursors.ts'
 import { LogReader } from './log-reader.ts'
 import { readingOrder } from './reading-order.ts'
+import { UnreadAnswers } from './unread-answers.ts'
 
 const POLL_MS = 5
 /** Longest time that an answer waits for news. */
@@ -45,11 +46,6 @@ const ANSWER_BYTES_TARGET = 128 * 1024
 const VALUES_BYTES_MAX = 256 * 1024
 /** If a client's `bytesMax` is at least this, its answers hold about as many small changes as those without a limit. */
 const AMPLE_BYTES_MIN = 2 * 1024 * 1024
-/**
- * One write can end the waits of hundreds of watches of a paused client. So a client gets only about this much of such answers
- * until its next WATCH request shows that it reads them.
- */
-const UNREAD_BYTES_MAX = 2 * 1024 * 1024
 /**
  * The most log records that all watches together read in one polling period, so that other requests are not held up.
  */
@@ -80,12 +76,7 @@ interface Request {
   /** The client's limit for the memory that the decoded answer takes. */
   readonly bytesMax: number
   readonly answer: Outcome
-  readonly client: WatchingClient
-}
-
-interface WatchingClient {
-  /** The size of the answers to waiting requests that it has been sent since its last request. */
-  unreadBytes: number
+  readonly unread: UnreadAnswers
 }
 
 /** A change inside a record. */
@@ -104,7 +95,7 @@ export class Watches {
   readonly #reader: LogReader
   readonly #pollTimer: SleepingTimer
   #waitingRequests: Request[] = []
-  readonly #clients = new WeakMap<OperationContext['stream'], WatchingClient>()
+  readonly #unreadAnswers = new WeakMap<ConnectionShare, UnreadAnswers>()
   readonly #effect = new Effect()
   readonly #recordBuffer = new ByteWriter(4096)
   readonly #sections = new ByteWriter(4096)
@@ -131,7 +122,7 @@ export class Watches {
    * WATCH: answers with the changes after the given positions, at once or when there are some.
    * @throws CacheError when this node does not serve the partition that the operation names
    */
-  watch({ op, body, requestId, sink, canWait, access, stream }: OperationContext): void {
+  watch({ op, body, requestId, sink, canWait, access }: OperationContext, share: ConnectionShare): void {
     const { replicator, clock } = this.#ports
     this.#ports.primaryOf(op)
     if (this.#waitingRequests.length >= WAITING_MAX) {
@@ -141,9 +132,10 @@ export class Watches {
     const answer = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + waitMs)
     answer.applied = false
     const name = body.slice(op.keyStart, op.keyEnd)
-    const client = this.#clients.get(stream) ?? { unreadBytes: 0 }
-    this.#clients.set(stream, client)
-    client.unreadBytes = 0
+    share.noteWatch()
+    const unread = this.#unreadAnswers.get(share) ?? new UnreadAnswers(share)
+    this.#unreadAnswers.set(share, unread)
+    unread.noteRequest()
     const request: Request = {
       regionId: op.regionId,
       pattern: op.mode === NameKind.pattern ? new Glob(name) : undefined,
@@ -152,7 +144,7 @@ export class Watches {
       cursors: new Cursors(op, body),
       bytesMax: op.bytesMax,
       answer,
-      client,
+      unread,
     }
     if (this.#waitingRequests.length === 0) this.#polledBacklogEnd = replicator.backlog.end
     this.#refillBudget()
@@ -195,13 +187,14 @@ export class Watches {
     const waiting = this.#waitingRequests
     this.#waitingRequests = []
     this.#sizeAnswers(waiting.length)
+    for (const { unread } of waiting) unread.forgetSent()
     const skippedRequests: Request[] = []
     for (const request of waiting) {
       const { settled, deadlineMs } = request.answer
       if (settled) continue
       const hasBudget = this.#recordsLeft > 0
       if (this.#read(request, changed) || deadlineMs <= nowMs) {
-        request.client.unreadBytes += this.#sections.length
+        request.unread.bytes += this.#sections.length
         this.#sendAnswer(request)
       } else if (hasBudget) this.#waitingRequests.push(request)
       else skippedRequests.push(request)
@@ -294,8 +287,7 @@ export class Watches {
       this.#writeEmptySection(cursor, SectionState.known)
       return
     }
-    const isClientBehind = request.client.unreadBytes > UNREAD_BYTES_MAX
-    if (isClientBehind || this.#isAnswerFull(request) || this.#recordsLeft <= 0) {
+    if (request.unread.isFull || this.#isAnswerFull(request) || this.#recordsLeft <= 0) {
       this.#unfinishedPartitions.add(cursor.partition)
       return
     }

@@ -258,19 +258,26 @@ it('a node sizes its answers by the connections that watch, and by the watches t
   ])
 })
 
-it('a client gets the answers of many waiting watches in portions, and all of them', async () => {
-  const { cluster, cache, write } = await start({ nodes: 1 })
-  const watches = await cluster.run(Promise.all(Array.from({ length: 200 }, () => cache.watch('k'))))
-  const changes = watches.map((watch) => watch[Symbol.asyncIterator]().next())
-  const sentAt: number[] = []
-  const { complete } = Outcome.prototype
-  const spy = vi.spyOn(Outcome.prototype, 'complete').mockImplementation(function (this: Outcome) {
-    if ((this.payload?.length ?? 0) > 60_000) sentAt.push(cluster.time.monotonicMs())
-    complete.call(this)
-  })
-  onTestFinished(() => spy.mockRestore())
-  await write(['k'], 60_000)
-  expect((await Promise.all(changes)).filter(({ value }) => value?.type === 'set')).toHaveLength(200)
-  const counts = [...new Set(sentAt)].map((ms) => sentAt.filter((one) => one === ms).length)
-  expect(counts).toEqual([35, 35, 35, 35, 35, 25])
-})
+it.for([0, 190])(
+  'a client gets the answers of 200 watches in portions without a pause (%i are closed)',
+  async (closedCount) => {
+    const { cluster, cache, write } = await start({ nodes: 1 })
+    const watches = await cluster.run(Promise.all(Array.from({ length: 200 }, () => cache.watch('k'))))
+    await cluster.time.advance(100)
+    for (const watch of watches.splice(0, closedCount)) await watch.close()
+    const changes = watches.map((watch) => watch[Symbol.asyncIterator]().next())
+    const sentAt: number[] = []
+    const { complete } = Outcome.prototype
+    const spy = vi.spyOn(Outcome.prototype, 'complete').mockImplementation(function (this: Outcome) {
+      if ((this.payload?.length ?? 0) > 60_000) sentAt.push(cluster.time.monotonicMs())
+      complete.call(this)
+    })
+    onTestFinished(() => spy.mockRestore())
+    await write(['k'], 60_000)
+    expect((await Promise.all(changes)).filter(({ value }) => value?.type === 'set')).toHaveLength(
+      watches.length,
+    )
+    const counts = [...new Set(sentAt)].map((ms) => sentAt.filter((one) => one === ms).length)
+    expect(counts).toEqual([...Array(11).fill(18), 2])
+  },
+)
