@@ -10,9 +10,11 @@ const BYTES_MAX = 1024 * 1024
 export class UnreadAnswers {
   /** The size of the answers since the client was last seen to read. */
   bytes = 0
-  readonly #share: Pick<ConnectionShare, 'bytes'>
+  readonly #share: Pick<ConnectionShare, 'bytes' | 'update'>
+  /** What the connection held at the last call of `forgetSent`. */
+  #heldBytes = 0
 
-  constructor(share: Pick<ConnectionShare, 'bytes'>) {
+  constructor(share: Pick<ConnectionShare, 'bytes' | 'update'>) {
     this.#share = share
   }
 
@@ -21,13 +23,17 @@ export class UnreadAnswers {
     return this.bytes > BYTES_MAX
   }
 
-  /** A client asks again when it has read an answer. That is the only sign while other results keep its connection busy. */
+  /** A client asks again when it has read an answer. */
   noteRequest(): void {
     this.bytes = 0
   }
 
-  /** Forgets the answers if the connection has taken them. No request follows the answer to a closed watch. */
+  /** Subtracts what has left the connection. This is needed because a closed watch never asks again. */
   forgetSent(): void {
-    if (this.#share.bytes <= ALLOWANCE_BYTES) this.bytes = 0
+    if (this.isFull) this.#share.update()
+    const heldBytes = this.#share.bytes
+    const sentBytes = Math.max(0, this.#heldBytes - heldBytes)
+    this.#heldBytes = heldBytes
+    this.bytes = heldBytes <= ALLOWANCE_BYTES ? 0 : Math.max(0, this.bytes - sentBytes)
   }
 }
