@@ -85,14 +85,17 @@ export class MessageOutbox implements Holder {
   add(subscription: StreamSubscription, message: SharedMessage): void {
     if (this.#isClosed) return
     const queuedBytes = this.#queuedBytes + message.bytes.length + ENTRY_OVERHEAD_BYTES
-    if (queuedBytes > ALLOWANCE_BYTES && queuedBytes > this.#bytesMax()) {
-      this.lose(subscription)
-      return
+    if (queuedBytes > ALLOWANCE_BYTES) {
+      if (queuedBytes > this.#bytesMax()) {
+        this.lose(subscription)
+        return
+      }
+      this.#share.budget.noteQueue('clients', this.#queuedBytes, queuedBytes)
     }
     if (subscription.lost > 0) this.#reportLoss(subscription)
     this.#queue.push({ subscription, message, lost: 0 })
     message.retain(this.#isBlocked)
-    this.#setQueuedBytes(queuedBytes)
+    this.#queuedBytes = queuedBytes
     this.#flushSoon()
   }
 
@@ -129,13 +132,9 @@ export class MessageOutbox implements Holder {
     this.#share.remove(this)
     for (const { message } of this.#queue) message?.release()
     this.#queue = []
-    this.#setQueuedBytes(0)
+    this.#share.budget.noteQueue('clients', this.#queuedBytes, 0)
+    this.#queuedBytes = 0
     this.#subscriptionsWithLoss.clear()
-  }
-
-  #setQueuedBytes(bytes: number): void {
-    this.#share.budget.noteQueue('clients', this.#queuedBytes, bytes)
-    this.#queuedBytes = bytes
   }
 
   #bytesMax(): number {
@@ -176,6 +175,7 @@ export class MessageOutbox implements Holder {
   /** Sends a frame with the messages from `first` on. @returns the index of the first message that did not fit */
   #sendFrame(first: number): number {
     const { isCongested } = this.#share.budget
+    const formerBytes = this.#queuedBytes
     beginFrame(writer, FrameType.message)
     let next = first
     while (
@@ -192,9 +192,10 @@ export class MessageOutbox implements Holder {
       } else if (!this.#writePiece(message, isCongested ? CONGESTED_BYTES : PIECE_BYTES)) break
       next++
       if (message === undefined) continue
-      this.#setQueuedBytes(this.#queuedBytes - message.bytes.length - ENTRY_OVERHEAD_BYTES)
+      this.#queuedBytes -= message.bytes.length + ENTRY_OVERHEAD_BYTES
       message.release()
     }
+    if (formerBytes > ALLOWANCE_BYTES) this.#share.budget.noteQueue('clients', formerBytes, this.#queuedBytes)
     const isEmpty = this.#awaitsRoom && next === first
     this.#isBlocked = isEmpty || !sendFrame(this.#stream, writer) || this.#awaitsRoom
     return next

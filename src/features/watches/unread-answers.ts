@@ -3,12 +3,12 @@
  * hundreds of watches, and the budget for connections only holds back requests that have not run yet.
  */
 
-import { ALLOWANCE_BYTES, type ConnectionShare } from '../../kernel/memory/connection-budget.ts'
+import type { ConnectionShare } from '../../kernel/memory/connection-budget.ts'
 
 const BYTES_MAX = 1024 * 1024
 
 export class UnreadAnswers {
-  /** The size of the answers since the client was last seen to read. */
+  /** An estimate of the bytes of answers that are still in the connection. */
   bytes = 0
   readonly #share: Pick<ConnectionShare, 'bytes' | 'update'>
   /** What the connection held at the last call of `forgetSent`. */
@@ -28,12 +28,13 @@ export class UnreadAnswers {
     this.bytes = 0
   }
 
-  /** Subtracts what has left the connection. This is needed because a closed watch never asks again. */
+  /** Subtracts the fall of the connection's bytes since the last call, because a closed watch never asks again. */
   forgetSent(): void {
+    // The share is not updated while its queue drains only in part.
     if (this.isFull) this.#share.update()
     const heldBytes = this.#share.bytes
     const sentBytes = Math.max(0, this.#heldBytes - heldBytes)
     this.#heldBytes = heldBytes
-    this.bytes = heldBytes <= ALLOWANCE_BYTES ? 0 : Math.max(0, this.bytes - sentBytes)
+    this.bytes = Math.min(heldBytes, Math.max(0, this.bytes - sentBytes))
   }
 }

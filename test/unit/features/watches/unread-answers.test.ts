@@ -33,3 +33,21 @@ it('a request of the client ends the wait, however much its connection holds', (
   unread.noteRequest()
   expect(unread.isFull).toBe(false)
 })
+
+it('a queue that grows and then shrinks ends the wait', () => {
+  const { connection, unread } = heldBack()
+  for (const heldBytes of [7_000_000, 6_900_000]) {
+    connection.heldBytes = heldBytes
+    unread.forgetSent()
+  }
+  expect(unread.isFull).toBe(false)
+})
+
+it('answers that have left at once do not count beside other bytes', () => {
+  const { connection, unread } = heldBack()
+  connection.heldBytes = 100_000
+  unread.forgetSent()
+  unread.bytes = 1_100_000
+  unread.forgetSent()
+  expect(unread.isFull).toBe(false)
+})
