@@ -2,7 +2,7 @@
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { partitionOf } from '../../../src/kernel/key.ts'
-import { ConnectionBudget, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
+import { ConnectionBudget } from '../../../src/kernel/memory/connection-budget.ts'
 import { OpenStreams, type OpenStreamsPorts } from '../../../src/node/gateway/open-streams.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { Outcome } from '../../../src/replication/state/clients/outcome.ts'
@@ -97,12 +97,12 @@ it('ten paused watches each queue 3,000 small changes, and leave room for the me
   expect(connections.messageBytes).toBeLessThan(0.6 * connections.replyBytesMax)
 })
 
-it('a dozen paused watches leave a subscriber its whole queue', async () => {
+it('paused watches that have spent the budget for messages leave a subscriber its whole queue', async () => {
   const { connections, open, write } = await start({ nodes: 1 })
   const { take } = pausedConnection()
-  for (let left = 12; left > 0; left--) open('{a}:*', take)
+  for (let left = 40; left > 0; left--) open('{a}:*', take)
   await write(keysOf('{a}:', 200), 10_000)
-  expect(connections.messageBytes).toBeGreaterThan(FLOOR_BYTES)
+  expect(connections.messageBytes).toBeGreaterThan(connections.messageBytesMax)
   const subscriber = new Outbox(vi.fn(), connections.open('subscriber'), vi.fn())
   let queuedCount = 0
   for (; !subscriber.isFull; queuedCount++) subscriber.add(() => ({ gap: {} }), 1024 - 256)
@@ -206,7 +206,7 @@ it('a busy partition does not hold back the others in small answers', async () =
   expect(received).toHaveLength(5002)
   const [before = 0, after = 0] = quiet.map((key) => received.indexOf(key))
   expect(before).toBeLessThan(4000)
-  expect(after - before).toBeLessThan(100)
+  expect(Math.abs(after - before)).toBeLessThan(50)
 })
 
 /** Starts a node whose watch gets small answers, and whose backlog holds about 200 of the test's changes. */

@@ -131,6 +131,7 @@ it('slow streams that share their messages keep a place for a third one on a ful
     return outbox
   })
   await time.advance(1000)
+  expect(budget.isRationed).toBe(true)
   expect(outboxes.filter(({ isFull }) => isFull)).toEqual([])
   budget.close()
 })
