@@ -111,6 +111,20 @@ const RELEASES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     watchCursor: 1,
     siteMessage: 1,
   },
+  '2.0.0': {
+    protocol: 13,
+    featureLevel: 11,
+    snapshot: 6,
+    backup: 6,
+    topology: 3,
+    consensusStore: 1,
+    decidedValue: 1,
+    export: 1,
+    encryptedExport: 2,
+    encryptedValue: 1,
+    watchCursor: 1,
+    siteMessage: 1,
+  },
 }
 
 /** @param read returns the text of a file, given its path in the repository */
