@@ -6,9 +6,9 @@
 
 import { isUtf8 } from 'node:buffer'
 import { compress, decompress } from '../../client/codecs/compression.ts'
-import { RawValue } from '../../client/codecs/raw-value.ts'
+import { RawValue, rawCounter } from '../../client/codecs/raw-value.ts'
 import { ValueCodec } from '../../client/codecs/value-codec.ts'
-import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import { bytesOf, fromTaggedJson, NO_FORM, toTaggedJson } from './tagged-json.ts'
@@ -20,7 +20,6 @@ import { bytesOf, fromTaggedJson, NO_FORM, toTaggedJson } from './tagged-json.ts
 const READABLE_BYTES_MAX = 4 * 1024 * 1024
 /** The size from which imported values are compressed. The threshold equals the client's default. */
 const COMPRESS_FROM_BYTES = 1024
-const COUNTER_BYTES = 8
 
 /** A cache value as it appears in an export file: either as readable JSON in `value`, or as raw bytes in `stored`. */
 export interface WrittenValue {
@@ -115,9 +114,7 @@ export class ReadableValues {
     if (form === 'counter') {
       if (typeof decoded !== 'number')
         throw new CacheError('SERIALIZATION', 'the value of a counter must be a number')
-      const w = new ByteWriter(COUNTER_BYTES)
-      w.float64(decoded)
-      return new RawValue(Codec.counter, w.toBytes())
+      return rawCounter(decoded)
     }
     this.#values.encode(decoded)
     const { codec, bytes, start, end } = this.#values

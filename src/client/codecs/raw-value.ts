@@ -1,8 +1,13 @@
 /** The gateway and some tools pass on values that other clients encoded. This codec leaves those values undecoded. */
 
+import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { Codec } from '../../wire/operations.ts'
 import { releaseIfLarge } from './release.ts'
 import { ValueCodec } from './value-codec.ts'
+
+/** The codec byte of a Redis hash (proxy/data/hash.ts). */
+export const HASH_CODEC: number = Codec.msgpack | 0x10
 
 /** The stored bytes of a value, and the codec byte that names their format (wire/operations.ts). */
 export class RawValue {
@@ -13,6 +18,13 @@ export class RawValue {
     this.codec = codec
     this.bytes = bytes
   }
+}
+
+/** Returns the stored form of a counter. */
+export function rawCounter(count: number): RawValue {
+  const w = new ByteWriter(Float64Array.BYTES_PER_ELEMENT)
+  w.float64(count)
+  return new RawValue(Codec.counter, w.toBytes())
 }
 
 export class RawValueCodec extends ValueCodec {

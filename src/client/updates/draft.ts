@@ -3,16 +3,19 @@
  * every change works on a copy of its own, and one that fails leaves no trace.
  */
 
-import { invalidArgument } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec } from '../../wire/operations.ts'
-import { encodeTags } from '../calls/mutation.ts'
+import { encodeTags, listOfTags } from '../calls/mutation.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
-import { RawValue } from '../codecs/raw-value.ts'
+import { HASH_CODEC, RawValue, rawCounter } from '../codecs/raw-value.ts'
+import { ValueMismatch } from '../codecs/value-format.ts'
 import type { Entry } from '../operations/entry.ts'
 import { checkRoles, checkSize } from '../operations/set.ts'
 import { parseGraceMs, parseTtlMs } from '../options/client-options.ts'
 import type { UpdateOptions } from '../options/methods.ts'
+import { isRateLimitState } from '../rate-limits/rate-limit-state.ts'
 
 /** The second argument of the function that `update` calls. */
 export interface UpdateContext {
@@ -35,8 +38,14 @@ export interface Original extends Entry<RawValue> {
 interface Settings {
   readonly ttlMs?: number
   readonly graceMs?: number
-  readonly tags?: string | readonly string[]
+  readonly tags?: readonly string[]
   readonly roles?: readonly string[]
+}
+
+/** The checked options of one call that say how its value is stored. */
+export interface Wishes {
+  readonly settings: Settings
+  readonly encryption: boolean | undefined
 }
 
 export class Draft {
@@ -49,6 +58,8 @@ export class Draft {
   isChanged = false
   readonly #calls: RegionCalls
   readonly #key: string
+  /** Whether the original entry is the state of a rate limit. */
+  readonly #isRateLimit: boolean
   /** The decoded value, until a change has been given it. */
   #unused: { readonly value: unknown } | undefined
 
@@ -57,24 +68,25 @@ export class Draft {
     this.#key = key
     this.original = original
     this.#unused = { value }
-    // A value that does not fit the schema counts as missing, and so does the record of a load that found nothing.
+    this.#isRateLimit = isRateLimitState(value)
+    // The record of a load that found nothing counts as no entry.
     this.continuesOriginal = value !== undefined
     this.value = this.continuesOriginal ? original?.value : undefined
     this.settings = original?.accessControl === undefined ? {} : { roles: original.accessControl.roles }
   }
 
-  /** Fetches the key for decryption first, if that is necessary. */
+  /** Fetches the key for decryption first, if that is necessary. Rejects if the value cannot be read. */
   static async of(calls: RegionCalls, key: string, original: Original | undefined): Promise<Draft> {
     try {
       return new Draft(calls, key, original, original && decode(calls, key, original.value))
     } catch (error) {
-      if (!(error instanceof KeyFetchNeeded)) throw error
-      return new Draft(calls, key, original, await error.fetchKeyAndDecode())
+      if (!(error instanceof KeyFetchNeeded)) refuseUnreadable(error)
+      return new Draft(calls, key, original, await error.fetchKeyAndDecode().catch(refuseUnreadable))
     }
   }
 
   /** Returns what the change's call gets if the draft is stored. */
-  apply(change: Change, options: UpdateOptions | undefined): Settled {
+  apply(change: Change, wishes: Wishes): Settled {
     let verdict: 'store' | 'skip' | 'delete' = 'store' as 'store' | 'skip' | 'delete'
     const context: UpdateContext = {
       skip: () => {
@@ -97,10 +109,9 @@ export class Draft {
       return { error }
     }
     try {
-      const settings = settingsOf(options)
       refusePromise(value)
       if (verdict === 'skip') return { value: this.#current() }
-      if (verdict === 'store') this.#store(value, settings, options?.encryption)
+      if (verdict === 'store') this.#store(value, wishes)
       else this.#delete()
       return { value: verdict === 'store' ? value : undefined }
     } catch (error) {
@@ -118,24 +129,44 @@ export class Draft {
     return unused === undefined ? this.value && decode(this.#calls, this.#key, this.value) : unused.value
   }
 
-  #store(value: unknown, settings: Settings, encryption: boolean | undefined): void {
+  #store(value: unknown, { settings, encryption }: Wishes): void {
     if (value === undefined)
       throw invalidArgument(
         'the function of update returned nothing: return the new value, context.skip() or context.delete()',
       )
+    const merged = { ...this.settings, ...settings }
+    if (settings.tags !== undefined || settings.roles !== undefined)
+      checkTagCount(merged.tags ?? (this.continuesOriginal ? this.original?.tags : undefined), merged.roles)
+    this.value = this.#encode(value, settings, encryption)
+    this.settings = merged
+    this.isChanged = true
+  }
+
+  /** Returns the stored form of a value, which has the kind of the value that it replaces. */
+  #encode(value: unknown, { tags, roles }: Settings, encryption: boolean | undefined): RawValue {
     const { core, region } = this.#calls
     const { values } = core
+    const codec = this.value?.codec ?? Codec.none
+    if ((codec & ~Codec.lz4) === HASH_CODEC)
+      throw wrongType('the value is a Redis hash: change it with a Redis client, or replace it with set')
+    if (this.continuesOriginal && this.#isRateLimit)
+      throw wrongType('the key holds a rate limit: use another key for the value')
+    if (codec === Codec.counter) {
+      if (typeof value !== 'number' || !(Math.abs(value) <= Number.MAX_SAFE_INTEGER))
+        throw wrongType(
+          `the value is a counter: return a number within ±${Number.MAX_SAFE_INTEGER}, or replace it with set`,
+        )
+      if ((tags?.length ?? 0) > 0 || roles !== undefined || encryption === true)
+        throw wrongType(
+          'the value is a counter, which cannot have tags, accessControl or encryption: leave them out, or replace it with set',
+        )
+      region.format?.check(value)
+      return rawCounter(value)
+    }
     // An encrypted value stays encrypted, whatever the client's default is.
-    values.encodeFor(
-      region,
-      this.#key,
-      value,
-      encryption ?? (this.value?.codec === Codec.encrypted || undefined),
-    )
+    values.encodeFor(region, this.#key, value, encryption ?? (codec === Codec.encrypted || undefined))
     checkSize(values, core.valueBytesMax)
-    this.value = new RawValue(values.codec, new Uint8Array(values.bytes.subarray(values.start, values.end)))
-    this.settings = { ...this.settings, ...settings }
-    this.isChanged = true
+    return new RawValue(values.codec, new Uint8Array(values.bytes.subarray(values.start, values.end)))
   }
 
   #delete(): void {
@@ -146,21 +177,44 @@ export class Draft {
   }
 }
 
-function decode({ core, region }: RegionCalls, key: string, { codec, bytes }: RawValue): unknown {
-  return core.values.decodeOrMiss(codec, bytes, 0, bytes.length, region, key)
-}
-
-/** @throws CacheError INVALID_ARGUMENT */
-function settingsOf(options: UpdateOptions | undefined): Settings {
-  if (options === undefined) return {}
-  const { ttl, grace, tags, accessControl } = options
-  if (tags !== undefined) encodeTags(tags)
-  return {
+/**
+ * Checks the options of a call, and copies what is used later, when the caller may have changed its objects.
+ * @throws CacheError INVALID_ARGUMENT
+ */
+export function wishesOf({ core }: RegionCalls, options: UpdateOptions | undefined): Wishes {
+  const { ttl, grace, tags, accessControl, encryption } = options ?? {}
+  const settings = {
     ...(ttl !== undefined && { ttlMs: parseTtlMs(ttl) }),
     ...(grace !== undefined && { graceMs: parseGraceMs(grace) }),
-    ...(tags !== undefined && { tags }),
-    ...(accessControl !== undefined && { roles: checkRoles(accessControl) }),
+    ...(tags !== undefined && { tags: [...new Set(listOfTags(tags))] }),
+    ...(accessControl !== undefined && { roles: [...new Set(checkRoles(accessControl))] }),
   }
+  checkTagCount(settings.tags, settings.roles)
+  core.values.encrypts(encryption)
+  return { settings, encryption }
+}
+
+/** Tags and roles share one limit. @throws CacheError INVALID_ARGUMENT */
+function checkTagCount(tags: readonly string[] = [], roles: readonly string[] = []): void {
+  encodeTags(tags, roles.map(roleTag))
+}
+
+function decode({ core, region }: RegionCalls, key: string, { codec, bytes }: RawValue): unknown {
+  return core.values.decode(codec, bytes, 0, bytes.length, false, region, key)
+}
+
+/** Throws the error of a failed decoding. A mismatch, which reads treat as a miss, gets advice for `update`. */
+function refuseUnreadable(error: unknown): never {
+  if (!(error instanceof ValueMismatch)) throw error
+  throw new CacheError(
+    'SERIALIZATION',
+    `update does not replace a value that it cannot read (${error.message}): give the region a schema or migrate function that reads it, or discard it with set or delete`,
+    { cause: error },
+  )
+}
+
+function wrongType(message: string): CacheError {
+  return new CacheError('WRONG_TYPE', message)
 }
 
 function refusePromise(value: unknown): void {

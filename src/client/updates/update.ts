@@ -12,10 +12,12 @@
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Deadline } from '../calls/call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { replicationOf } from '../calls/replication.ts'
 import { signalError } from '../calls/signals.ts'
 import { checkKey } from '../calls/target.ts'
+import { durabilityCode } from '../options/client-options.ts'
 import type { UpdateOptions } from '../options/methods.ts'
-import { type Change, Draft, type Settled } from './draft.ts'
+import { type Change, Draft, type Settled, type Wishes, wishesOf } from './draft.ts'
 import { UpdateSteps } from './update-steps.ts'
 
 /** The changes of a group run without a break, so their number bounds the delay of the event loop. */
@@ -25,7 +27,7 @@ const LOST_TIME_SHARE_MAX = 0.1
 
 interface Member {
   readonly change: Change
-  readonly options: UpdateOptions | undefined
+  readonly wishes: Wishes
   readonly settle: (result: Settled) => void
 }
 
@@ -55,17 +57,17 @@ export function update(
     if (core.pending.count >= core.pending.max)
       throw new CacheError('OVERLOADED', `${core.pending.max} operations are pending (maxPending)`)
     if (typeof key !== 'string') checkKey(region, key)
+    const wishes = wishesOf(calls, givenOptions)
+    durabilityCode(givenOptions?.durability)
+    replicationOf(givenOptions)
     const groups = core.features.get(lastGroups)
     const id = `${region.name}\n${region.formatId}\n${region.prefix}${key}`
     // The options are used later, when the caller may have changed its object.
-    const options = givenOptions && {
-      ...givenOptions,
-      ...(Array.isArray(givenOptions.tags) && { tags: [...givenOptions.tags] }),
-    }
+    const options = givenOptions && { ...givenOptions }
     const last = groups.get(id)
-    if (last?.accepts(options) === true) return last.add(change, options)
+    if (last?.accepts(options) === true) return last.add(change, wishes, options?.signal)
     const group = new Group(calls, key, options)
-    const result = group.add(change, options)
+    const result = group.add(change, wishes, options?.signal)
     groups.set(id, group)
     void group.run().then(() => groups.get(id) === group && groups.delete(id))
     return result
@@ -106,9 +108,9 @@ class Group {
     )
   }
 
-  add(change: Change, options: UpdateOptions | undefined): Promise<unknown> {
+  add(change: Change, wishes: Wishes, signal: AbortSignal | undefined): Promise<unknown> {
     const { pending, signals } = this.#calls.core
-    if (options?.tags !== undefined) this.#steps.addTags(options.tags)
+    if (wishes.settings.tags !== undefined) this.#steps.addTags(wishes.settings.tags)
     // The first call is counted with the requests of the group.
     const count = Math.min(1, this.#members.size)
     pending.count += count
@@ -120,9 +122,9 @@ class Group {
         if ('error' in result) reject(result.error)
         else resolve(result.value)
       }
-      const member = { change, options, settle }
+      const member = { change, wishes, settle }
       const stopWatching =
-        options?.signal && signals.watch(options.signal, (reason) => settle({ error: this.#aborted(reason) }))
+        signal && signals.watch(signal, (reason) => settle({ error: this.#aborted(reason) }))
       this.#members.add(member)
     })
   }
@@ -148,9 +150,9 @@ class Group {
     const draft = await Draft.of(this.#calls, this.#key, await this.#steps.read())
     // A change may call `update` itself, which must begin another group.
     this.#state = 'writing'
-    const results = [...this.#members].map(({ change, options, settle }) => ({
+    const results = [...this.#members].map(({ change, wishes, settle }) => ({
       settle,
-      result: draft.apply(change, options),
+      result: draft.apply(change, wishes),
     }))
     const outcome = await this.#steps.write(draft, this.#options)
     if (outcome === 'conflict') {

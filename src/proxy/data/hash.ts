@@ -6,13 +6,11 @@
  */
 
 import { isUtf8 } from 'node:buffer'
-import { Codec } from '../../wire/operations.ts'
 import { HASH_BYTES_MAX, HASH_FIELDS_MAX, NAME_BYTES_MAX } from '../limits.ts'
 import { Refusal } from '../resp/errors.ts'
 import type { Binary } from '../resp/reply.ts'
 import { nameOf, textOf } from './names.ts'
 
-export const HASH_CODEC: number = Codec.msgpack | 0x10
 export const HASH_LIMITS: string = `${HASH_FIELDS_MAX} fields and ${HASH_BYTES_MAX} bytes`
 
 const MAP_32 = 0xdf

@@ -6,14 +6,13 @@
 
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../client/codecs/buffers.ts'
-import { RawValue } from '../../client/codecs/raw-value.ts'
+import { HASH_CODEC, RawValue, rawCounter } from '../../client/codecs/raw-value.ts'
 import { JSON_ABSENCE, ValueCodec, type ValueCodecOptions } from '../../client/codecs/value-codec.ts'
-import { ByteWriter } from '../../kernel/bytes.ts'
 import { Codec } from '../../wire/operations.ts'
 import { Refusal } from '../resp/errors.ts'
 import { type Binary, ReplyError } from '../resp/reply.ts'
 import type { DecodedHashes } from './decoded-hashes.ts'
-import { HASH_CODEC, Hash } from './hash.ts'
+import { Hash } from './hash.ts'
 
 /** Text or bytes, a counter, a hash, or a value in another format. */
 export type Value = Binary | number | Hash | RawValue
@@ -33,9 +32,7 @@ export class ProxyCodec extends ValueCodec {
       super.encode(bytes)
       if (isUtf8(bytes)) this.#relabel(Codec.text)
     } else if (typeof value === 'number') {
-      const w = new ByteWriter(8)
-      w.float64(value)
-      super.encode(w.toBytes())
+      super.encode(rawCounter(value).bytes)
       this.#relabel(Codec.counter)
     } else if (value instanceof Hash) {
       super.encode(value.encode())

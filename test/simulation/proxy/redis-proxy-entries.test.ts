@@ -2,9 +2,9 @@
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { ReadableValues } from '../../../src/admin/export/readable-value.ts'
-import { RawValue } from '../../../src/client/codecs/raw-value.ts'
+import { HASH_CODEC, RawValue } from '../../../src/client/codecs/raw-value.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { HASH_CODEC, Hash } from '../../../src/proxy/data/hash.ts'
+import { Hash } from '../../../src/proxy/data/hash.ts'
 import { HASH_BYTES_MAX, HASH_FIELDS_MAX } from '../../../src/proxy/limits.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { simulatedProxy } from '../../support/redis/simulated-proxy.ts'

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
+import { HASH_CODEC } from '../../../src/client/codecs/raw-value.ts'
 import { DecodedHashes } from '../../../src/proxy/data/decoded-hashes.ts'
-import { HASH_CODEC, Hash } from '../../../src/proxy/data/hash.ts'
+import { Hash } from '../../../src/proxy/data/hash.ts'
 import { DECODED_HASHES_BYTES_MAX } from '../../../src/proxy/limits.ts'
 
 const value = 'x'.repeat(1000)
