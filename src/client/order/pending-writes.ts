@@ -16,6 +16,8 @@ export interface StoredEntry {
   readonly member?: number
   /** True for counters and rate limits, whose writes return no version. */
   readonly isVersionless?: boolean
+  /** True for an `update`. Its entry may also keep the tags that it has, which the client does not know in advance. */
+  readonly isUpdate?: boolean
 }
 
 /** The version that a write has stored, or 'unknown' if it may have stored an entry whose version the client lacks. */
@@ -82,12 +84,16 @@ export abstract class PendingWrite {
     return this.hasEnded && this.#unconfirmedAttempts === 0
   }
 
+  /** Whether the write has ended with an error that leaves open whether it took effect. */
+  get isOutcomeUnknown(): boolean {
+    return this.outcome instanceof CacheError && this.outcome.outcome === 'unknown'
+  }
+
   /** Returns the version that the ended write has stored for the entry, or undefined if it stored nothing. */
   storedVersionOf({ member }: StoredEntry): StoredVersion | undefined {
     const { outcome } = this
     if (outcome === undefined || outcome === false || this.droppedBy !== undefined) return undefined
-    if (outcome instanceof Error)
-      return outcome instanceof CacheError && outcome.outcome === 'unknown' ? 'unknown' : undefined
+    if (outcome instanceof Error) return this.isOutcomeUnknown ? 'unknown' : undefined
     const answer = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
     if (answer.ok === false) return undefined
     const result = member === undefined ? (answer.version ?? outcome) : answer.results?.[member]

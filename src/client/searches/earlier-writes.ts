@@ -2,10 +2,10 @@
  * Makes an invalidation or a `clear` apply to the writes that its client made before it, even if nobody has awaited
  * them (R158).
  *
- * Most earlier writes reach their node before the invalidation, because streams keep their order. Affected counters and
- * rate limits are awaited first, because their writes return no version by which to remove the entry afterwards. But
- * the invalidation may overtake a write that waits in the client, is retried or uploaded, or belongs to a long call (a
- * list that is sent in portions):
+ * Most earlier writes reach their node before the invalidation, because streams keep their order. Two kinds are awaited
+ * first: updates, whose result depends on the entry that they find, and counters and rate limits, which return no
+ * version by which to remove the entry afterwards. But the invalidation may overtake any other write that waits in the
+ * client, is retried or uploaded, or belongs to a long call (a list that is sent in portions):
  *
  * - If the invalidation does not apply to the write, nothing waits. The entry is stored as older than the invalidation,
  *   which matters to reads that name tags.
@@ -82,12 +82,16 @@ export async function invalidateAfterWrites(
   const hasNoEarlierWrites = writes.all.length === 0 && reservations.length === 0
   const invalidation = hasNoEarlierWrites ? undefined : new Invalidation(calls, scope)
   // The caller may be inside the write function of a backing store. Earlier writes may be waiting for that function, so
-  // waiting for them could deadlock.
+  // waiting for them could deadlock. Updates never wait for a store.
   const mayWait = !core.ownWaits.mayBeWithinStore
   const lists = invalidation?.begin(core.features.get(invalidationsOfLists)) ?? []
   try {
-    const versionlessWrites = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
-    if (versionlessWrites !== undefined) await versionlessWrites
+    const awaitedWrites = [
+      ...(invalidation?.updateCompletions() ?? []),
+      ...((mayWait ? invalidation?.versionlessCompletions(lists) : undefined) ?? []),
+    ]
+    // With nothing to wait for, the invalidation is sent synchronously and stays ahead of later calls.
+    if (awaitedWrites.length > 0) await invalidation?.waitBehind(awaitedWrites, options)
     const invalidationStamps = await invalidate()
     invalidation?.markEffective(invalidationStamps)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
@@ -103,6 +107,8 @@ class Invalidation implements LaterInvalidation {
   /** Any one of the invalidated tags. It can stand for all, because they get the same invalidation stamp. */
   readonly #tag: string | undefined
   #hasWarned = false
+  /** Whether the invalidation is still unsent, because it waits for earlier writes. */
+  #isWaiting = false
   #invalidationStamps: InvalidationStamps | undefined
   /** The earlier writes to wait for. It is undefined once the invalidation accepts no further writes. */
   #affectedWrites: AffectedWrite[] | undefined = []
@@ -116,7 +122,8 @@ class Invalidation implements LaterInvalidation {
   }
 
   stampOrTag(partition: number): number | string | undefined {
-    if (this.#tag === undefined) return undefined
+    // Before the invalidation is sent, a node would take the tag for an earlier invalidation.
+    if (this.#tag === undefined || this.#isWaiting) return undefined
     if (this.hasTakenEffect) return this.#invalidationStamps?.of(partition)?.lowest
     return this.#affectedWrites === undefined ? undefined : this.#tag
   }
@@ -163,25 +170,40 @@ class Invalidation implements LaterInvalidation {
   }
 
   /**
-   * Waits for earlier writes to the counters and rate limits that this invalidation matches. Such writes return no
-   * version, so their entries could not be removed by version after the invalidation.
-   * @returns undefined if there are no such writes, so that the invalidation is sent synchronously and stays ahead of
-   * later calls
+   * Returns a promise for each earlier update that this invalidation may concern. An invalidation of tags may concern
+   * every update of the region, because the client does not know the tags of an entry before it has read it.
    */
-  awaitVersionless(
-    lists: readonly LongCallList[],
-    options: CallOptions | undefined,
-  ): Promise<void> | undefined {
+  updateCompletions(): Promise<void>[] {
+    const isAwaited = (entry: StoredEntry): boolean =>
+      entry.isUpdate === true && ('tags' in this.scope || this.#appliesTo(entry))
+    const { writes } = this.#calls.core.order.of(this.#calls.region)
+    return writes.all
+      .filter((write) => !write.hasEnded && write.entries.some(isAwaited))
+      .map((write) => write.until('hasEnded'))
+  }
+
+  /** Returns promises for the earlier writes to the counters and rate limits that this invalidation matches. */
+  versionlessCompletions(lists: readonly LongCallList[]): Promise<unknown>[] {
     // Counters and rate limits carry no tags.
-    if ('tags' in this.scope) return undefined
+    if ('tags' in this.scope) return []
     const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#appliesTo(entry)
     const completions = lists.flatMap((list) => list.submitUndroppable(this.scope, isAwaited) ?? [])
     for (const { write, entries } of this.#affectedWrites ?? [])
       if (entries.some(isAwaited)) completions.push(write.until('hasEnded'))
-    if (completions.length === 0) return undefined
-    return this.#awaitOrAbort(Promise.all(completions), options).then(() => {
-      this.#affectedWrites = this.#affectedWrites?.filter(({ write }) => !write.isOver)
-    })
+    return completions
+  }
+
+  /** Waits for earlier writes, each of which ends by its own deadline, and forgets all that cannot be overtaken now. */
+  async waitBehind(
+    completions: readonly Promise<unknown>[],
+    options: CallOptions | undefined,
+  ): Promise<void> {
+    this.#isWaiting = true
+    await this.#awaitOrAbort(Promise.all(completions), options)
+    this.#isWaiting = false
+    this.#affectedWrites = this.#affectedWrites?.filter(
+      ({ write }) => !write.hasEnded || (write.isOutcomeUnknown && !write.isOver),
+    )
   }
 
   markEffective(invalidationStamps: InvalidationStamps | undefined): void {
@@ -238,8 +260,7 @@ class Invalidation implements LaterInvalidation {
     let removedCount = 0
     const remove = async ({ write, entries, attemptsBefore }: AffectedWrite): Promise<void> => {
       await write.until('hasEnded')
-      if (write.outcome instanceof CacheError && write.outcome.outcome === 'unknown')
-        await this.#awaitAttempts(write, options)
+      if (write.isOutcomeUnknown) await this.#awaitAttempts(write, options)
       for (const entry of write.mayBeOvertaken(attemptsBefore) ? entries : []) {
         const storedVersion = write.storedVersionOf(entry)
         if (storedVersion === 'unknown') uncertainEntries.push(entry)

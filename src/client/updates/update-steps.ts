@@ -39,7 +39,7 @@ export class UpdateSteps {
   readonly #deadline: Deadline
   /** The services of the client, with a codec that leaves values as they are stored. */
   readonly #services: CallServices
-  /** The entry that a later invalidation of this client has to look for. */
+  /** The entry by which a later invalidation of this client finds the group, and looks for an unconfirmed write. */
   readonly #entry: StoredEntry & { readonly tags: string[] }
   #place: PendingOperation | undefined
   #attemptBeganMs = 0
@@ -60,7 +60,7 @@ export class UpdateSteps {
       values: core.features.get(rawCodec),
       wallMs: () => core.wallMs(),
     }
-    this.#entry = { region, key, tags: [] }
+    this.#entry = { region, key, tags: [], isUpdate: true }
   }
 
   /** Whether this client has made no call on the key since the group began, and no invalidation. */
@@ -93,7 +93,11 @@ export class UpdateSteps {
     call.begin(this.#entry, this.#place)
     this.#attemptBeganMs = core.clock.exactMs()
     const entry = this.#calls.send(call, undefined)
-    this.#place = call.pendingOf(0)
+    // Later reads must miss the near cache from now on, so that they wait behind the group.
+    if (this.#place === undefined) {
+      this.#place = call.pendingOf(0)
+      core.near?.onWrite(region, this.#key)
+    }
     return (await entry) as Original | undefined
   }
 
@@ -227,6 +231,11 @@ class UpdateMutation extends SetMutation {
     this.hasAccessControl = roles.length > 0
     this.tags = encodeTags(tags ?? kept?.tags ?? [], [...new Set(roles)].map(roleTag))
     if (this.tags !== undefined) this.flags |= Flag.tags
+  }
+
+  /** The write always has a condition, although `encode` sets it only once the node's version is known. */
+  override get isDroppable(): boolean {
+    return false
   }
 
   override entriesOf(): StoredEntry[] {

@@ -186,12 +186,11 @@ describe('the order of calls', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it('does not hold up an invalidation, and keeps nothing of the invalidated value', async () => {
+  it('comes before an invalidation of a tag that it merely keeps', async () => {
     const { cache, run } = await open()
-    await run(cache.set('k', [1], { tags: 'a' }).then(() => cache.set('page', 1, { tags: 'a' })))
-    const [, , page] = await run(Promise.all([add(cache, 2), cache.invalidateTags('a'), cache.get('page')]))
-    expect(page).toBeUndefined()
-    expect((await run(cache.get('k'))) ?? []).not.toContain(1)
+    await run(cache.set('k', [1], { tags: 'a' }))
+    const [items] = await run(Promise.all([add(cache, 2), cache.invalidateTags('a')]))
+    expect([items, await run(cache.get('k'))]).toEqual([[1, 2], undefined])
   })
 
   it('joins the calls of different handles of a region', async () => {
