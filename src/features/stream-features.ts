@@ -118,6 +118,10 @@ export class StreamFeatures implements StreamPorts {
       )
   }
 
+  cancel(requestId: number): void {
+    this.#ports.dataPlane()?.features.turns.cancel(this, requestId)
+  }
+
   flush(): void {
     this.#outbox.flush()
   }
@@ -134,6 +138,7 @@ export class StreamFeatures implements StreamPorts {
     this.copies?.feed.close()
     features?.fillLeases.endClientLeases(this)
     features?.locks.onClientDisconnected(this)
+    features?.turns.onClientDisconnected(this)
     features?.sites.onClientDisconnected(this)
   }
 

@@ -29,6 +29,8 @@ export interface StreamPorts {
   execute(context: OperationContext): void
   /** Handles a frame that is no request, upload or cancellation. @throws CacheError PROTOCOL_ERROR */
   receive(body: Uint8Array): void
+  /** The client has given up a request, which may be waiting in a feature. */
+  cancel(requestId: number): void
   /** Sends what must reach the client before the next response. */
   flush(): void
   onDrain(): void

@@ -596,6 +596,7 @@ export class RequestRunner implements SessionHandlers, Holder {
       this.#uploadedWrites.cancel(requestId)
       this.#results.downloads.cancel(requestId)
       if (hasQueued) this.#requests.cancel(requestId)
+      this.features.cancel(requestId)
     }
   }
 }

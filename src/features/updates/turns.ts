@@ -5,6 +5,8 @@
  * Invariants:
  * - A key has at most one holder, and the waiting clients get their turns in the order of their requests.
  * - A turn ends with the holder's write, or after the time that it asked for, which is at most TURN_MS_MAX.
+ * - A request leaves its line, or loses its turn, as soon as it is cancelled or its stream ends.
+ * - A request whose wait is over gets no turn while it is in a line. Its client has too little time left to use one.
  * - Safety never depends on a turn, so turns are not replicated. Keys with equal hashes share their turns.
  */
 
@@ -30,21 +32,28 @@ export interface TurnsPorts {
 }
 
 interface Request {
+  readonly line: Line
+  /** The client's stream (`OperationContext.stream`). */
+  readonly stream: object
+  /** Its `number` is the token of the turn, or 0 until the request has one. */
   readonly answer: Outcome
   readonly turnMs: number
 }
 
 interface Line {
-  /** Identifies the present turn. */
-  token: number
+  readonly id: number
+  /** Undefined only while the turn is being passed on. */
+  holder: Request | undefined
   timer: Timer | undefined
-  readonly waiting: Request[]
+  readonly waiting: Set<Request>
 }
 
 export class Turns {
   readonly #ports: TurnsPorts
   readonly #lines = new Map<number, Line>()
-  #waitingCount = 0
+  /** The requests that wait for a turn or hold one, by stream and request id. */
+  readonly #requests = new Map<object, Map<number, Request>>()
+  #requestCount = 0
   #lastToken = 0
 
   constructor(ports: TurnsPorts) {
@@ -52,37 +61,52 @@ export class Turns {
   }
 
   /** TURN: answers with a token once it is the client's turn. A request with a token gives that turn up. */
-  execute({ op, body, requestId, sink, canWait }: OperationContext): void {
+  execute({ op, body, requestId, sink, stream, canWait }: OperationContext): void {
     const id = this.#idOf(this.#ports.primaryOf(op, body), op, body)
     const answer = new Outcome(sink, requestId, op.opcode, this.#ports.clock.monotonicMs() + op.windowMs)
     answer.applied = false
     answer.status = Status.ok
-    if (op.token > 0 || !canWait || this.#lines.size + this.#waitingCount >= CLIENTS_MAX) {
-      if (this.#lines.get(id)?.token === op.token) this.#passOn(id)
+    if (op.token > 0 || !canWait || this.#requestCount >= CLIENTS_MAX) {
+      const holder = this.#lines.get(id)?.holder
+      if (holder?.answer.number === op.token) this.#end([holder])
       answer.complete()
       return
     }
-    const line = this.#lines.get(id) ?? { token: 0, timer: undefined, waiting: [] }
+    const line = this.#lines.get(id) ?? { id, holder: undefined, timer: undefined, waiting: new Set() }
+    const request = { line, stream, answer, turnMs: Math.min(op.leaseMs, TURN_MS_MAX) }
     this.#lines.set(id, line)
-    line.waiting.push({ answer, turnMs: Math.min(op.leaseMs, TURN_MS_MAX) })
-    this.#waitingCount++
-    if (line.token === 0) this.#passOn(id)
-    else answer.wait()
+    this.#requests.set(stream, (this.#requests.get(stream) ?? new Map()).set(requestId, request))
+    this.#requestCount++
+    if (line.holder === undefined) {
+      this.#grant(request)
+      answer.complete()
+    } else {
+      line.waiting.add(request)
+      answer.wait()
+    }
   }
 
   /** Returns whether the write of an update may be tried now. That ends the writer's turn. */
   admits(replica: Replica, op: Operation, body: Uint8Array): boolean {
     if (this.#lines.size === 0) return true
-    const id = this.#idOf(replica, op, body)
-    const line = this.#lines.get(id)
-    if (line === undefined) return true
-    if (line.token !== op.turn) return false
+    const holder = this.#lines.get(this.#idOf(replica, op, body))?.holder
+    if (holder === undefined) return true
+    if (holder.answer.number !== op.turn) return false
     // The answer to the next client must not be written in the middle of this write.
-    const { token } = line
     this.#ports.scheduler.endOfTurn(() => {
-      if (this.#lines.get(id)?.token === token) this.#passOn(id)
+      if (this.#lines.get(holder.line.id)?.holder === holder) this.#end([holder])
     })
     return true
+  }
+
+  /** Ends a request that its client has cancelled. The cancellation may have crossed the answer with the turn. */
+  cancel(stream: object, requestId: number): void {
+    const request = this.#requests.get(stream)?.get(requestId)
+    if (request !== undefined) this.#end([request])
+  }
+
+  onClientDisconnected(stream: object): void {
+    this.#end([...(this.#requests.get(stream)?.values() ?? [])])
   }
 
   /** Answers all waiting requests without a turn. */
@@ -95,27 +119,52 @@ export class Turns {
   close(): void {
     for (const { timer } of this.#lines.values()) timer?.cancel()
     this.#lines.clear()
-    this.#waitingCount = 0
+    this.#requests.clear()
+    this.#requestCount = 0
   }
 
-  #passOn(id: number): void {
-    const line = this.#lines.get(id)
-    if (line === undefined) return
-    line.timer?.cancel()
+  /** Takes requests out of their lines, and passes on the turns that they held. */
+  #end(requests: readonly Request[]): void {
+    for (const request of requests) this.#remove(request)
+    const answered = requests.flatMap(({ line }) => (line.holder === undefined ? this.#passOn(line) : []))
+    // An answer may run its client's next request, so the lines are up to date before any is sent.
+    for (const { answer } of [...requests, ...answered]) answer.complete()
+  }
+
+  /** Gives the turn to the first request whose wait is not over. @returns that request, and the skipped ones */
+  #passOn(line: Line): Request[] {
     const nowMs = this.#ports.clock.monotonicMs()
-    const late: Request[] = []
-    while ((line.waiting[0]?.answer.deadlineMs ?? nowMs) < nowMs) late.push(...line.waiting.splice(0, 1))
-    const next = line.waiting.shift()
-    this.#waitingCount -= late.length + (next === undefined ? 0 : 1)
-    if (next === undefined) this.#lines.delete(id)
-    else {
-      line.token = ++this.#lastToken
-      line.timer = this.#ports.scheduler.after(next.turnMs, () => this.#passOn(id))
-      next.answer.number = line.token
+    const answered: Request[] = []
+    for (const request of line.waiting) {
+      answered.push(request)
+      if (request.answer.deadlineMs >= nowMs) {
+        this.#grant(request)
+        return answered
+      }
+      this.#remove(request)
     }
-    // An answer may run its client's next request, so the line is up to date before any is sent.
-    for (const { answer } of late) answer.complete()
-    next?.answer.complete()
+    this.#lines.delete(line.id)
+    return answered
+  }
+
+  #grant(request: Request): void {
+    const { line, answer, turnMs } = request
+    line.waiting.delete(request)
+    line.holder = request
+    line.timer = this.#ports.scheduler.after(turnMs, () => this.#end([request]))
+    answer.number = ++this.#lastToken
+  }
+
+  #remove(request: Request): void {
+    const { line, stream, answer } = request
+    const ofStream = this.#requests.get(stream)
+    ofStream?.delete(answer.requestId)
+    if (ofStream?.size === 0) this.#requests.delete(stream)
+    this.#requestCount--
+    line.waiting.delete(request)
+    if (line.holder !== request) return
+    line.timer?.cancel()
+    line.holder = undefined
   }
 
   #idOf({ partition }: Replica, op: Operation, body: Uint8Array): number {
