@@ -9,7 +9,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { isFull } from '../../support/runner/test-size.ts'
 
-/** The expected counter values of the two keys, which share one partition. */
+/** The expected numbers under the two keys, which share one partition. */
 type Model = Map<string, number>
 /** Makes the call, and applies it to the model. @returns the call, and the result that it must have */
 type Step = (cache: Cache, key: string, model: Model) => [Promise<unknown>, unknown]
@@ -26,7 +26,6 @@ const STEPS: Readonly<Record<string, Step>> = {
   ttl: (cache, key, model) => [cache.ttl(key).then((ms) => ms !== undefined), model.has(key)],
   mget: (cache, _, model) => [cache.mget(KEYS), KEYS.map((key) => model.get(key))],
   longMget: (cache, key, model) => [cache.mget([...FILLER, key]).then((all) => all.at(-1)), model.get(key)],
-  increment: (cache, key, model) => [cache.increment(key), add(model, key)],
   touch: (cache, key, model) => [cache.touch(key), model.has(key)],
   delete: (cache, key, model) => [cache.delete(key), model.delete(key)],
   longMdelete: (cache, key, model) => [cache.mdelete([...FILLER, key]), Number(model.delete(key))],
@@ -35,6 +34,11 @@ const STEPS: Readonly<Record<string, Step>> = {
     model.delete(key)
     return [cache.getAndDelete(key), value]
   },
+}
+
+const COUNTER_STEPS: Readonly<Record<string, Step>> = {
+  ...STEPS,
+  increment: (cache, key, model) => [cache.increment(key), add(model, key)],
   countIfPresent: (cache, key, model) => [
     cache.count(key, 1, { when: 'present' }).then((count) => count?.value),
     model.has(key) ? add(model, key) : undefined,
@@ -44,6 +48,20 @@ const STEPS: Readonly<Record<string, Step>> = {
     const isApplied = model.has(key) && add(model, other) !== undefined
     const group = cache.atomic().check(key, 'present').increment(other)
     return [group.execute().then(({ ok }) => ok), isApplied]
+  },
+}
+
+const VALUE_STEPS: Readonly<Record<string, Step>> = {
+  ...STEPS,
+  set: (cache, key, model) => [cache.set(key, 100).then(() => 100), model.set(key, 100).get(key)],
+  update: (cache, key, model) => [cache.update<number>(key, (n = 0) => n + 1), add(model, key)],
+  updateIfPresent: (cache, key, model) => [
+    cache.update<number>(key, (n, context) => (n === undefined ? context.skip() : n + 1)),
+    model.has(key) ? add(model, key) : undefined,
+  ],
+  deletingUpdate: (cache, key, model) => {
+    model.delete(key)
+    return [cache.update(key, (_, context) => context.delete()), undefined]
   },
 }
 
@@ -63,43 +81,49 @@ const FAULTS: Readonly<Record<string, (cluster: TestCluster, primary: number) =>
   },
 }
 
-const steps = fc.record({
-  name: fc.constantFrom(...Object.keys(STEPS)),
-  key: fc.constantFrom(...KEYS),
-  pauseMs: fc.constantFrom(0, 0, 0, 0.5, 2),
-})
-
-it('a burst of unawaited calls gives the same results as sequential calls, even if responses are lost', async () => {
-  const property = fc.asyncProperty(
-    fc.array(steps, { minLength: 10, maxLength: 60, size: 'max' }),
-    fc.constantFrom(...Object.keys(FAULTS)),
-    fc.integer({ min: 0, max: 20 }),
-    fc.integer(),
-    async (program, fault, faultMs, seed) => {
-      const cluster = await createTestCluster({
-        seed,
-        node: { partitionCount: 1 },
-        network: { slowShare: 0 },
-      })
-      try {
-        const cache = await cluster.connect({ timeout: '30s' })
-        await cluster.run(cache.has('k'))
-        const primary = cluster.nodes.findIndex(
-          ({ core }) => core?.dataPlane?.replicator.replica(0)?.role === 'primary',
-        )
-        cluster.time.after(faultMs, () => FAULTS[fault]?.(cluster, primary))
-        const model: Model = new Map()
-        const calls: ReturnType<Step>[] = []
-        for (const { name, key, pauseMs } of program) {
-          calls.push((STEPS[name] as Step)(cache, key, model))
-          if (pauseMs > 0) await cluster.time.advance(pauseMs)
+it.for([
+  ['counters', COUNTER_STEPS],
+  ['values', VALUE_STEPS],
+] as const)(
+  'a burst of unawaited calls gives the same results as sequential calls, even if responses are lost (%s)',
+  async ([, stepsByName]) => {
+    const steps = fc.record({
+      name: fc.constantFrom(...Object.keys(stepsByName)),
+      key: fc.constantFrom(...KEYS),
+      pauseMs: fc.constantFrom(0, 0, 0, 0.5, 2),
+    })
+    const property = fc.asyncProperty(
+      fc.array(steps, { minLength: 10, maxLength: 60, size: 'max' }),
+      fc.constantFrom(...Object.keys(FAULTS)),
+      fc.integer({ min: 0, max: 20 }),
+      fc.boolean(),
+      fc.integer(),
+      async (program, fault, faultMs, nearCache, seed) => {
+        const cluster = await createTestCluster({
+          seed,
+          node: { partitionCount: 1 },
+          network: { slowShare: 0 },
+        })
+        try {
+          const cache = await cluster.connect({ timeout: '30s', nearCache })
+          await cluster.run(cache.has('k'))
+          const primary = cluster.nodes.findIndex(
+            ({ core }) => core?.dataPlane?.replicator.replica(0)?.role === 'primary',
+          )
+          cluster.time.after(faultMs, () => FAULTS[fault]?.(cluster, primary))
+          const model: Model = new Map()
+          const calls: ReturnType<Step>[] = []
+          for (const { name, key, pauseMs } of program) {
+            calls.push((stepsByName[name] as Step)(cache, key, model))
+            if (pauseMs > 0) await cluster.time.advance(pauseMs)
+          }
+          const results = await cluster.run(Promise.all(calls.map(([call]) => call)))
+          expect(results).toEqual(calls.map(([, expected]) => expected))
+        } finally {
+          cluster.close()
         }
-        const results = await cluster.run(Promise.all(calls.map(([call]) => call)))
-        expect(results).toEqual(calls.map(([, expected]) => expected))
-      } finally {
-        cluster.close()
-      }
-    },
-  )
-  await fc.assert(property, { numRuns: isFull ? 400 : 20 })
-})
+      },
+    )
+    await fc.assert(property, { numRuns: isFull ? 400 : 20 })
+  },
+)
