@@ -6,6 +6,7 @@
  * - `sites` simulates several linked clusters.
  * - `steady` simulates steady traffic without faults.
  * - `planned` simulates the same traffic during planned operations.
+ * - `model` compares the results of all calls on entries with a reference model.
  */
 
 import { simulateCopies } from '../harness/copy-simulation.ts'
@@ -13,10 +14,11 @@ import { withRestarts } from '../harness/restart-simulation.ts'
 import { simulate } from '../harness/simulation.ts'
 import { withOrderlyStops } from '../harness/stop-simulation.ts'
 import { simulateStore } from '../harness/store-simulation.ts'
+import { simulateModel } from '../model/simulation.ts'
 import { simulateSites } from '../sites/simulation.ts'
 import { simulatePlanned, simulateSteady } from '../steady/simulation.ts'
 
-export type RunKind = 'cache' | 'copies' | 'stores' | 'sites' | 'steady' | 'planned'
+export type RunKind = 'cache' | 'copies' | 'stores' | 'sites' | 'steady' | 'planned' | 'model'
 
 export const SIMULATIONS: Readonly<Record<RunKind, typeof simulate>> = {
   cache: withOrderlyStops(withRestarts(simulate), { hasSites: false }),
@@ -25,4 +27,5 @@ export const SIMULATIONS: Readonly<Record<RunKind, typeof simulate>> = {
   sites: withOrderlyStops(simulateSites, { hasSites: true }),
   steady: simulateSteady,
   planned: simulatePlanned,
+  model: simulateModel,
 }

@@ -16,6 +16,7 @@ import {
   noCoverage,
 } from '../harness/coverage.ts'
 import { ANY_SIZE, type ScenarioLimits } from '../harness/scenario.ts'
+import { METHODS } from '../model/program.ts'
 import { schedulesOf } from '../rules/schedules.ts'
 import { missingEvents } from '../sites/simulation.ts'
 import { drawPlannedWorkload, drawWorkload } from '../steady/draw.ts'
@@ -45,6 +46,7 @@ Runs clusters under random faults on virtual time. Each seed is one run.
   --sites          simulates two or three linked clusters, whose links and synchronizers fail, too
   --steady         simulates steady traffic on busy keys, without faults, and checks how long calls wait
   --planned        does the same during restarts, joins, backups and other planned operations, on slow disks
+  --model          compares the results of all calls on entries with a reference model, without faults
 
   --seed N         replays one seed
   --trace          with --seed: prints the events of the run
@@ -72,13 +74,17 @@ const { values } = scriptArguments(USAGE, {
     sites: { type: 'boolean', default: false },
     steady: { type: 'boolean', default: false },
     planned: { type: 'boolean', default: false },
+    model: { type: 'boolean', default: false },
   },
 })
 
-const chosen = (['copies', 'stores', 'sites', 'steady', 'planned'] as const).filter((name) => values[name])
-if (chosen.length > 1) throw new Error('give only one of --copies, --stores, --sites, --steady and --planned')
+const chosen = (['copies', 'stores', 'sites', 'steady', 'planned', 'model'] as const).filter(
+  (name) => values[name],
+)
+if (chosen.length > 1)
+  throw new Error('give only one of --copies, --stores, --sites, --steady, --planned and --model')
 if (
-  (values.steady || values.planned) &&
+  (values.steady || values.planned || values.model) &&
   (values.mutations || values.rule !== undefined || values.nodes !== undefined)
 )
   throw new Error(`--${chosen[0]} chooses its own healthy nodes: leave out --mutations, --rule and --nodes`)
@@ -91,6 +97,7 @@ const COUNTED = {
   sites: 'events and errors',
   steady: 'traffic',
   planned: 'traffic and operations',
+  model: 'calls',
 }
 
 function limitsOf(nodes: string | undefined): ScenarioLimits {
@@ -184,6 +191,7 @@ async function runSeeds(first: number, count: number): Promise<boolean> {
       ...OPERATIONS.filter((name) => !errors.has(name)),
       ...NEEDED_FOR_RELAYS.filter((name) => sum[name] === 0),
     ],
+    model: METHODS.filter((name) => !errors.has(name)),
   }
   const missing = count >= BATCH_MIN ? neverMet[kind] : []
   console.log(coverageLine(sum))

@@ -3,7 +3,7 @@
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
 import { decompress } from '../../../src/client/codecs/compression.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
-import { DEFAULT_REGION, SINGLE_NODE } from '../../../src/control/node-options.ts'
+import { type BootstrapRegion, DEFAULT_REGION, SINGLE_NODE } from '../../../src/control/node-options.ts'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
@@ -39,15 +39,25 @@ export interface EmbeddedClient {
   run<T>(promise: Promise<T>): Promise<T>
 }
 
-/** @param isDirect whether the client reads from the node by direct function calls instead of sending frames */
-export async function openEmbedded(options: ConnectOptions = {}, isDirect = true): Promise<EmbeddedClient> {
+/**
+ * @param isDirect whether the client reads from the node by direct function calls instead of sending frames
+ * @param region the settings of the region `default`
+ */
+export async function openEmbedded(
+  options: ConnectOptions = {},
+  isDirect = true,
+  region: Partial<BootstrapRegion> = {},
+): Promise<EmbeddedClient> {
   const time = new VirtualTime()
   const network = new LoopbackNetwork(time)
   const core = new NodeCore(
     {
       ...SINGLE_NODE,
       nodes: [{ nodeId: SINGLE_NODE.nodeId, address: ADDRESS, zone: '' }],
-      regions: [DEFAULT_REGION, { ...DEFAULT_REGION, name: 'other' }],
+      regions: [
+        { ...DEFAULT_REGION, ...region },
+        { ...DEFAULT_REGION, name: 'other' },
+      ],
     },
     {
       clock: time,
