@@ -184,8 +184,7 @@ async function fill(cache: Cache, entries: number, valueBytes: number): Promise<
       const from = next
       next = Math.min(entries, from + FILL_BATCH)
       const batch = Array.from({ length: next - from }, (_, at) => [keyOf(from + at), value] as const)
-      const results = await cache.mset(batch, { tags: TAG })
-      for (const result of results.values()) if (result instanceof Error) throw result
+      await cache.mset(batch, { tags: TAG })
     }
   }
   await Promise.all(Array.from({ length: FILL_AT_ONCE }, work))

@@ -46,9 +46,7 @@ export async function ringcacheClient(
     get: (key) => cache.get(key),
     mget: (keys) => cache.mget(keys),
     set: (key, value) => cache.set(key, value),
-    async mset(entries) {
-      for (const result of (await cache.mset(entries)).values()) if (result instanceof Error) throw result
-    },
+    mset: (entries) => cache.mset(entries),
     getOrSet: (key, value, tags) => cache.getOrSet(key, () => value, { ttl: LIFETIME_MS, tags }),
     setTagged: (key, tag) => cache.set(key, Buffer.from(key), { tags: [tag] }),
     invalidateTag: (tag) => cache.invalidateTags(tag),

@@ -28,14 +28,15 @@ const [build = '', ...addresses] = process.argv.slice(2)
 const { keys, records } = makeDataSet(KEYS)
 const draws = Uint32Array.from({ length: DRAWS }, zipf(KEYS, new SeededRandom(1)))
 const cache = await connectRingcache<UserRecord>(addresses, build)
-// The entries that are not stored yet. A cluster that has just started may refuse writes, so the keys for which `mset`
-// reports an error are retried.
-let missing = keys.map((key, at) => [key, records[at] as UserRecord] as const)
-for (let attempt = 1; missing.length > 0; attempt++) {
-  const results = await cache.mset(missing)
-  missing = missing.filter(([key]) => results.get(key) instanceof Error)
-  const [first] = missing
-  if (first !== undefined && attempt === LOAD_ATTEMPTS) throw results.get(first[0])
+const entries = keys.map((key, at) => [key, records[at] as UserRecord] as const)
+// A cluster that has just started may refuse writes, so the entries are stored with retries.
+for (let attempt = 1; ; attempt++) {
+  try {
+    await cache.mset(entries)
+    break
+  } catch (error) {
+    if (attempt === LOAD_ATTEMPTS) throw error
+  }
 }
 let calls = 0
 

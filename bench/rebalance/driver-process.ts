@@ -90,10 +90,12 @@ class Driver {
   /** Stores a batch with retries, because replicas may not be connected yet in a cluster that has just started. */
   async #store(batch: readonly (readonly [string, Uint8Array])[]): Promise<void> {
     for (let attempt = 1; ; attempt++) {
-      const outcomes = await this.#cache.mset(batch)
-      const failure = [...outcomes.values()].find((outcome) => outcome instanceof Error)
-      if (failure === undefined) return
-      if (attempt === FILL_ATTEMPTS_MAX) throw failure
+      try {
+        await this.#cache.mset(batch)
+        return
+      } catch (error) {
+        if (attempt === FILL_ATTEMPTS_MAX) throw error
+      }
       await sleep(FILL_PAUSE_MS)
     }
   }

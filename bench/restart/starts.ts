@@ -143,11 +143,10 @@ class Starts {
   async fill(): Promise<void> {
     await this.#withClient(async (cache) => {
       await this.#inParts(async (keys) => {
-        const stored = await cache.mset(
+        await cache.mset(
           keys.map((key) => [key, VALUE] as const),
           { timeout: CALL_MS },
         )
-        for (const result of stored.values()) if (result instanceof Error) throw result
       })
     })
     await pollUntil('the snapshots have all entries', SNAPSHOT_TIMEOUT_MS, POLL_MS, () =>

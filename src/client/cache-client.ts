@@ -3,7 +3,7 @@
  * common, such as checking options and recording metrics.
  */
 
-import { type CacheError, invalidArgument } from '../kernel/errors.ts'
+import { invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { ignoredArguments, warnOfFlag, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Duration } from '../kernel/units.ts'
@@ -305,7 +305,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   mset(
     entries: Readonly<Record<string, V>> | Iterable<readonly [string, V, SetOptions?]>,
     options?: SetOptions & { readonly when?: never },
-  ): Promise<Map<string, Version | CacheError>> {
+  ): Promise<Map<string, Version>> {
     if (this.#storedRegion !== undefined) return this.#storedRegion.mset(entries, options)
     return this.#calls.enterSteps('mset', undefined, options, (checkedOptions) =>
       setMany(this.#calls, entries, checkedOptions),

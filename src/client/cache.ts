@@ -2,7 +2,6 @@
  * The interface that applications use. There is one object per region; all regions of a client share its connections.
  */
 
-import type { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { SetResult } from './calls/shown-entry.ts'
@@ -183,13 +182,14 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   mget(keys: Iterable<string>, options?: ReadOptions): Promise<(V | undefined)[]>
   mget<T>(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]>
   /**
-   * Stores any number of entries; not atomic. Maps each key to its version, or to the error if it was not stored. The
-   * values of a long list are read while the call runs: do not change them before it ends.
+   * Stores any number of entries; not atomic. Maps each key to its version. Rejects if any entry was not stored;
+   * `results` of the error has the version or the error for each key. The values of a long list are read while the call
+   * runs: do not change them before it ends.
    */
   mset(
     entries: Readonly<Record<string, V>> | Iterable<readonly [string, V, SetOptions?]>,
     options?: SetOptions & { readonly when?: never },
-  ): Promise<Map<string, Version | CacheError>>
+  ): Promise<Map<string, Version>>
   /**
    * Deletes any number of keys and returns how many existed; not atomic. Takes a scan, too: `mdelete(scan('user:*'))`.
    * Rejects if any key could not be deleted; `done` of the error is the number of deleted entries.

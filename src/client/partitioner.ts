@@ -4,8 +4,7 @@
  * processes must use the same function.
  */
 
-import { type CacheError, invalidArgument, quoteKey } from '../kernel/errors.ts'
-import type { Version } from '../kernel/ids.ts'
+import { invalidArgument, quoteKey } from '../kernel/errors.ts'
 import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Cache } from './cache.ts'
 import { CacheClient } from './cache-client.ts'
@@ -13,6 +12,7 @@ import { iteratorError } from './calls/members.ts'
 import type { ClientCore } from './client-core.ts'
 import { groupBy } from './group-by.ts'
 import { listOfEntries } from './operations/many-entries.ts'
+import { MsetResults } from './operations/mset-results.ts'
 import type { ReadOptions, SetOptions, WriteOptions } from './options/client-options.ts'
 import { keyMethods } from './options/key-methods.ts'
 import { refuseOtherVersion } from './other-package.ts'
@@ -158,12 +158,12 @@ function createPartitioner<V>(cache: Cache<V>, partitionKey: (key: string) => st
     async mset(entries: Parameters<Cache<V>['mset']>[0], options?: SetOptions & { readonly when?: never }) {
       // The cast is safe, because each region's `mset` validates its entries.
       const all = listOf(listOfEntries(entries) as Iterable<readonly [string, V]>)
-      const results = await runPerRegion(
-        all,
-        (entry) => entry?.[0],
-        (region, part) => region.mset(part, options),
+      const results = new MsetResults()
+      const keyOf = (entry: readonly [string, V]): string => entry?.[0]
+      await runPerRegion(all, keyOf, (region, part) =>
+        results.recordPart(part.map(keyOf), region.mset(part, options)),
       )
-      return new Map<string, Version | CacheError>(results.flatMap((result) => [...result]))
+      return results.versions()
     },
     async mdelete(keys: Iterable<string>, options?: WriteOptions) {
       const counts = await runPerRegion(listOf(keys), identity, (region, part) =>

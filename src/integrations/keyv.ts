@@ -16,6 +16,7 @@
  */
 
 import { EventEmitter } from 'node:events'
+import { resultsOfMset } from '../client/operations/mset-results.ts'
 import type { SetOptions } from '../client/options/client-options.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { checkType } from '../kernel/option-checks.ts'
@@ -106,7 +107,7 @@ export class KeyvRingcache extends EventEmitter {
       if (life === 'passed') passed.push(prefix + checkedKey(key))
       else writes.push([prefix + checkedKey(key), value, { ttl: life }])
     }
-    const [outcomes] = await Promise.all([cache.mset(writes), cache.mdelete(passed)])
+    const [outcomes] = await Promise.all([resultsOfMset(cache.mset(writes)), cache.mdelete(passed)])
     const failure = [...outcomes.values()].find((outcome) => outcome instanceof CacheError)
     if (failure !== undefined && this.listenerCount('error') > 0) this.emit('error', failure)
     return entries.map(({ key }) => !(outcomes.get(prefix + checkedKey(key)) instanceof CacheError))

@@ -6,6 +6,7 @@
  * - `outcome` is `none` if the call changed nothing, and `unknown` if it may have changed something.
  */
 
+import type { Version } from './entry-version.ts'
 import { shareClass } from './shared-classes.ts'
 
 export interface ErrorKind {
@@ -138,6 +139,7 @@ export interface ErrorDetails {
   readonly key?: string | undefined
   readonly operation?: string | undefined
   readonly done?: number | undefined
+  readonly results?: ReadonlyMap<string, Version | CacheError> | undefined
 }
 
 /**
@@ -160,9 +162,11 @@ export class CacheError extends Error {
   readonly key: string | undefined
   /** The method of the client that failed, such as `get`. */
   readonly operation: string | undefined
-  /** How many entries `mdelete` or `clear` had deleted when it failed. */
+  /** How many entries `mset` had stored, or `mdelete` or `clear` had deleted, when it failed. */
   readonly done: number | undefined
   readonly failure: ConnectionFailure | undefined
+  /** The field is private, so that logging the error does not print a result for each of thousands of keys. */
+  readonly #results: ReadonlyMap<string, Version | CacheError> | undefined
 
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(withoutPasswords(message), details.cause === undefined ? undefined : { cause: details.cause })
@@ -172,6 +176,15 @@ export class CacheError extends Error {
     this.operation = details.operation
     this.done = details.done
     this.failure = details.failure
+    this.#results = details.results
+  }
+
+  /**
+   * The result for each key of an `mset` in which entries failed: the key's new version, or its own error. It is
+   * `undefined` for other errors, also if the list or the options of an `mset` were invalid.
+   */
+  get results(): ReadonlyMap<string, Version | CacheError> | undefined {
+    return this.#results
   }
 
   /** Whether the same call may succeed when repeated. Never true when a write may have taken effect unnoticed. */
@@ -185,8 +198,13 @@ export class CacheError extends Error {
    */
   get outcome(): 'none' | 'unknown' {
     if (this.done !== undefined && this.done > 0) return 'unknown'
-    return UNKNOWN.has(this.code) ? 'unknown' : 'none'
+    return hasUnknownOutcome(this.code) ? 'unknown' : 'none'
   }
+}
+
+/** Returns whether an operation that failed with this code may have had an effect. */
+export function hasUnknownOutcome(code: ErrorCode): boolean {
+  return UNKNOWN.has(code)
 }
 
 /** Quotes a key for an error message, and truncates it if it is long. */

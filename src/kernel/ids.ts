@@ -3,6 +3,7 @@
  * numbers.
  */
 
+import type { Version } from './entry-version.ts'
 import { invalidArgument } from './errors.ts'
 
 declare const brand: unique symbol
@@ -21,11 +22,7 @@ export type Epoch = Brand<number, 'Epoch'>
 /** A number that starts at 1 and increases whenever the partition's primary or in-sync set changes. */
 export type PartitionEpoch = Brand<number, 'PartitionEpoch'>
 
-/** The position of a write in its partition's order. Versions of a key strictly increase and are never reused. */
-export interface Version {
-  readonly partitionEpoch: number
-  readonly sequence: number
-}
+export type { Version }
 
 /** Negative, zero or positive when `a` is older than, equal to or newer than `b`. */
 export function compareVersions(a: Version, b: Version): number {

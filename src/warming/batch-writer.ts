@@ -20,6 +20,7 @@ import {
   type GetOrSetOptions,
   type LoaderOfMany,
 } from '../client/loading/load-options.ts'
+import { resultsOfMset } from '../client/operations/mset-results.ts'
 import { parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
 import { isOtherVersion } from '../client/other-package.ts'
 import { CacheError, type ErrorCode, invalidArgument, quoteKey, toCacheError } from '../kernel/errors.ts'
@@ -135,7 +136,7 @@ export class BatchWriter<T> {
   }
 
   async #set(rows: Row[]): Promise<Row[]> {
-    const outcomes = await this.#services.cache.mset(rows)
+    const outcomes = await resultsOfMset(this.#services.cache.mset(rows))
     const again = new Set<string>()
     let sample: [string, Version] | undefined
     for (const [key, outcome] of outcomes) {

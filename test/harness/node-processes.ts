@@ -129,9 +129,7 @@ export async function serving(addresses: readonly string[], client: ConnectOptio
     try {
       await using cache = await connect({ ...client, nodes: addresses, ...PROBE_TIMEOUTS, durability: 'all' })
       const probes = Array.from({ length: 32 }, (_, i) => [`probe-${i}`, i] as const)
-      const results = await cache.mset(probes, { ttl: 1000 })
-      const failed = [...results.values()].find((result) => result instanceof Error)
-      if (failed !== undefined) throw failed
+      await cache.mset(probes, { ttl: 1000 })
       return
     } catch (error) {
       if (performance.now() > giveUpMs) throw error

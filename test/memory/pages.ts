@@ -5,6 +5,7 @@
 
 import assert from 'node:assert/strict'
 import type { Cache } from '../../src/client/cache.ts'
+import { resultsOfMset } from '../../src/client/operations/mset-results.ts'
 import type { SetOptions } from '../../src/client/options/client-options.ts'
 import { PATIENT } from '../support/runner/patience.ts'
 import type { Plan } from './plan.ts'
@@ -76,7 +77,7 @@ export class Pages {
   /** Writes new entries in one call. @returns the bytes that were acknowledged */
   async write(bytes: number, { cache = this.#cache, valueBytes, set }: PourOptions = {}): Promise<number> {
     const entries = this.make(bytes, valueBytes)
-    const results = await this.#refusals.tolerate(cache.mset(entries, set))
+    const results = await this.#refusals.tolerate(resultsOfMset(cache.mset(entries, set)))
     let storedBytes = 0
     for (const [key, value] of entries) {
       const result = results?.get(key)

@@ -4,6 +4,7 @@
 
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { resultsOfMset } from '../../src/client/operations/mset-results.ts'
 import { connect, type Duration, type StoredCache } from '../../src/index.ts'
 import type { PostgresStore } from '../../src/integrations/postgres.ts'
 import { never } from '../contract/data-store.contract.ts'
@@ -101,7 +102,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
         // The `storeTimeout` must let the writes of the locked rows time out, while the other writes of the same call
         // succeed. With 20 s, the locked rows are retried for 12 s, which leaves a margin for a stalled machine.
         const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
-        const outcomes = await rows.mset(entries(1))
+        const outcomes = await resultsOfMset(rows.mset(entries(1)))
         const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
         expect(failed).toEqual(KEYS.slice(0, lockedCount))
         for (const key of failed)

@@ -4,6 +4,7 @@
  */
 
 import { describe, expect, it } from 'vitest'
+import { resultsOfMset } from '../../src/client/operations/mset-results.ts'
 import { postgresInstalled } from '../harness/databases/postgres-server.ts'
 import { cacheWith, sharePostgres } from '../support/databases/shared-postgres.ts'
 
@@ -61,8 +62,8 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
         const { store, values } = await create(guard)
         await using cache = await cacheWith({ rows: mode })
         const rows = cache.region('rows', { store, ...BY_CALL })
-        const outcomes = await rows.mset(
-          Array.from({ length: 20 }, (_, i) => [`${i}`, { n: i === 7 ? -1 : 1 }] as const),
+        const outcomes = await resultsOfMset(
+          rows.mset(Array.from({ length: 20 }, (_, i) => [`${i}`, { n: i === 7 ? -1 : 1 }] as const)),
         )
         const error =
           mode === 'through' ? outcomes.get('7') : await rows.flush().catch((thrown: unknown) => thrown)

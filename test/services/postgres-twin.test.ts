@@ -12,6 +12,7 @@ import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { CacheClient } from '../../src/client/cache-client.ts'
+import { resultsOfMset } from '../../src/client/operations/mset-results.ts'
 import { connect } from '../../src/index.ts'
 import { type PostgresStore, postgresStore } from '../../src/integrations/postgres.ts'
 import type { WriteMode } from '../../src/topology/region-settings.ts'
@@ -208,8 +209,8 @@ class Twins implements AsyncDisposable {
   async #mset(release: Release, edits: readonly Edit[]): Promise<void> {
     const entries = edits.map((edit) => ({ n: edit.key, ...this.#buildWrite(release, edit) }))
     const keyOf = (n: number): string => this.#plan.key.of(n)[0]
-    const outcomes = await this.#release(release).rows.mset(
-      entries.map(({ n, members }) => [keyOf(n), members] as const),
+    const outcomes = await resultsOfMset(
+      this.#release(release).rows.mset(entries.map(({ n, members }) => [keyOf(n), members] as const)),
     )
     const accepted = new Map<number, boolean>()
     for (const { n, cells } of entries)

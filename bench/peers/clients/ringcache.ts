@@ -14,7 +14,7 @@ export interface RingcacheClient<V> {
   get(key: string): Promise<V | undefined>
   set(key: string, value: V): Promise<unknown>
   mget(keys: readonly string[]): Promise<(V | undefined)[]>
-  mset(entries: readonly (readonly [string, V])[]): Promise<Map<string, unknown>>
+  mset(entries: readonly (readonly [string, V])[]): Promise<unknown>
   close(): Promise<void>
 }
 
@@ -113,10 +113,8 @@ class RingcachePeer implements PeerClient {
     return this.#cache.mget(keys)
   }
 
-  async mset(entries: readonly Entry[]): Promise<unknown> {
-    const outcomes = await this.#cache.mset(entries)
-    for (const outcome of outcomes.values()) if (outcome instanceof Error) throw outcome
-    return outcomes
+  mset(entries: readonly Entry[]): Promise<unknown> {
+    return this.#cache.mset(entries)
   }
 
   close(): Promise<void> {

@@ -16,14 +16,18 @@ export interface CallDetails {
   readonly key?: string | undefined
   /** How many keys a call of many keys had processed before it failed. */
   readonly done?: number | undefined
+  readonly results?: CacheError['results']
+  /** Replaces the message of the error. */
+  readonly message?: string
 }
 
 /**
  * Copies the error and adds the details of the call. A method or key that the error already names is kept. The copy has
  * no stack trace yet.
  */
-export function errorOfCall(error: CacheError, { operation, key, done }: CallDetails): CacheError {
-  const { code, message, cause, node, failure } = error
+export function errorOfCall(error: CacheError, details: CallDetails): CacheError {
+  const { code, cause, node, failure } = error
+  const { operation, key, done = error.done, results = error.results, message = error.message } = details
   const originalLimit = Error.stackTraceLimit
   Error.stackTraceLimit = 0
   try {
@@ -33,7 +37,8 @@ export function errorOfCall(error: CacheError, { operation, key, done }: CallDet
       failure,
       operation: error.operation ?? operation,
       key: error.key ?? (typeof key === 'string' ? key : undefined),
-      done: done ?? error.done,
+      done,
+      results,
     })
   } finally {
     Error.stackTraceLimit = originalLimit
@@ -56,14 +61,4 @@ export async function rejectWithCallers(error: CacheError): Promise<never> {
   await undefined
   Error.captureStackTrace(error, rejectWithCallers)
   throw error
-}
-
-/** Sets the stack traces of errors that are returned in a result to the functions that await the returned promise. */
-export async function addCallers(errors: readonly CacheError[]): Promise<void> {
-  await undefined
-  const trace = { stack: '' }
-  Error.captureStackTrace(trace, addCallers)
-  const [, ...frames] = trace.stack.split('\n')
-  const text = frames.map((frame) => `\n${frame}`).join('')
-  for (const error of errors) error.stack = `${error.name}: ${error.message}${text}`
 }

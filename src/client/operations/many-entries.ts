@@ -7,7 +7,6 @@ import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../..
 import type { Version } from '../../kernel/ids.ts'
 import { isOptionsObject, isPromise } from '../../kernel/option-checks.ts'
 import { nextTurn } from '../../kernel/timing/sleep.ts'
-import { addCallers, errorOfCall } from '../calls/call-error.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
 import { Members } from '../calls/members.ts'
 import type { Mutation, WriteOutcome } from '../calls/mutation.ts'
@@ -17,6 +16,7 @@ import { WriteCall } from '../calls/write-call.ts'
 import { mergeOptions } from '../options/call-options.ts'
 import type { SetOptions } from '../options/client-options.ts'
 import { writeItems } from './many-keys.ts'
+import { MsetResults } from './mset-results.ts'
 import { type SetMutation, setMutation } from './set.ts'
 
 /** `[key, value, options]` */
@@ -27,10 +27,6 @@ type PendingOutcomes = Promise<readonly Pick<ManyWritesItem, 'key' | 'outcome'>[
 
 /** A portion ends once its encoded values reach this size. */
 const PORTION_BYTES = 256 * 1024
-/** The most errors that get the caller's stack trace in one event-loop turn, so that the loop is not blocked. */
-const STACK_TRACES_PER_TURN = 8192
-/** Placeholder until the outcome is known. */
-const NO_OUTCOME: Version = { partitionEpoch: 0, sequence: 0 }
 
 /** Errors that concern a single entry. After any other error, the remaining entries are not sent. */
 const ENTRY_ERRORS: ReadonlySet<ErrorCode> = new Set([
@@ -45,21 +41,16 @@ export async function setMany(
   calls: RegionCalls,
   entries: Readonly<Record<string, unknown>> | Iterable<EntryTuple>,
   options: SetOptions | undefined,
-): Promise<Map<string, Version | CacheError>> {
+): Promise<Map<string, Version>> {
   const call = new SetManyCall(calls, listOfEntries(entries), options)
   const completion = call.run()
   call.entries.reserve(completion)
   await completion
-  for (let from = 0; from < call.failures.length; from += STACK_TRACES_PER_TURN) {
-    if (from > 0) await nextTurn(calls.core.scheduler)
-    await addCallers(call.failures.slice(from, from + STACK_TRACES_PER_TURN))
-  }
-  return call.outcomes
+  return call.results.versions()
 }
 
 class SetManyCall {
-  readonly outcomes = new Map<string, Version | CacheError>()
-  readonly failures: CacheError[] = []
+  readonly results = new MsetResults()
   readonly entries: Members<EntryTuple, PendingOutcomes>
   readonly #calls: RegionCalls
   readonly #options: SetOptions | undefined
@@ -96,7 +87,7 @@ class SetManyCall {
       const reason = this.#stopReason === undefined ? toCacheError(error) : notSentError(this.#stopReason)
       if (this.#stopReason === undefined && reason.code !== 'OVERLOADED') {
         await this.entries.close()
-        throw error
+        throw this.results.interruptedBy(error)
       }
       await this.#failUnsentEntries(reason)
     }
@@ -109,8 +100,7 @@ class SetManyCall {
     let count = 0
     let bytes = 0
     const pendingTake = this.entries.take(([key, value, entryOptions], earlyWrite) => {
-      // Reserves the key's place: the result keeps the order of the entries.
-      this.outcomes.set(key, NO_OUTCOME)
+      this.results.reserve(key)
       count++
       try {
         const mutationOrWrite = earlyWrite ?? this.#mutationOf(key, value, entryOptions)
@@ -122,7 +112,9 @@ class SetManyCall {
           else writes.push(this.#writeSmall(items.splice(0)), this.#writeLarge(key, mutationOrWrite))
         }
       } catch (error) {
-        this.#recordOutcome(key, toCacheError(error))
+        const outcome = toCacheError(error)
+        this.#stopIfGeneral(outcome)
+        writes.push(this.#writeSmall(items.splice(0)), Promise.resolve([{ key, outcome }]))
       }
       return count < countMax && bytes < PORTION_BYTES
     })
@@ -180,13 +172,11 @@ class SetManyCall {
   }
 
   #recordOutcome(key: string, outcome: Version | CacheError): void {
-    if (!(outcome instanceof CacheError)) {
-      this.outcomes.set(key, outcome)
-      return
-    }
-    const error = errorOfCall(outcome, { operation: 'mset', key })
-    this.outcomes.set(key, error)
-    this.failures.push(error)
+    this.results.record(key, outcome)
+    if (outcome instanceof CacheError) this.#stopIfGeneral(outcome)
+  }
+
+  #stopIfGeneral(error: CacheError): void {
     if (ENTRY_ERRORS.has(error.code)) return
     this.#stopReason ??= error
     this.entries.stop()
@@ -201,7 +191,7 @@ class SetManyCall {
       await this.entries.take(([key], earlyWrite) => {
         if (earlyWrite === undefined) this.#recordOutcome(key, reason)
         else {
-          this.outcomes.set(key, NO_OUTCOME)
+          this.results.reserve(key)
           sentEarly.push(earlyWrite)
         }
         return ++count < PORTION_MAX
@@ -248,7 +238,7 @@ export function checkEntry(entry: EntryTuple): void {
 }
 
 /** The version from a set's outcome, or CONDITION_FAILED when the entry's own condition did not hold. */
-function versionOf(outcome: WriteOutcome | CacheError): Version | CacheError {
+export function versionOf(outcome: WriteOutcome | CacheError): Version | CacheError {
   if (outcome instanceof CacheError || typeof outcome !== 'object' || !('ok' in outcome))
     return outcome as Version | CacheError
   if (outcome.ok) return outcome.version

@@ -10,14 +10,20 @@ import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import type { WriteOutcome } from '../calls/mutation.ts'
 import { reserveBytes } from '../calls/pending.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
-import type { SetResult } from '../calls/shown-entry.ts'
 import { checkKey, type RegionHandle } from '../calls/target.ts'
 import { sendWrite } from '../calls/write-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import { RawValue } from '../codecs/raw-value.ts'
 import { DeleteMutation } from '../operations/delete.ts'
-import { checkEntry, keyOfEntry, listOfEntries } from '../operations/many-entries.ts'
+import {
+  checkEntry,
+  type EntryTuple,
+  keyOfEntry,
+  listOfEntries,
+  versionOf,
+} from '../operations/many-entries.ts'
 import { checkKeyList } from '../operations/many-keys.ts'
+import { MsetResults } from '../operations/mset-results.ts'
 import type { CallOptions, DeleteOptions, SetOptions, WriteOptions } from '../options/client-options.ts'
 import type { RegionOptions } from '../options/region-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
@@ -112,28 +118,22 @@ export class StoredRegion {
     )
   }
 
-  mset(entries: Entries, callerOptions: SetOptions | undefined): Promise<Map<string, Version | CacheError>> {
+  mset(entries: Entries, callerOptions: SetOptions | undefined): Promise<Map<string, Version>> {
     return this.#calls.enterSteps('mset', undefined, callerOptions, async (options) => {
-      const outcomes = new Map<string, Version | CacheError>()
-      const mergesWrites = this.#store.link.table !== undefined
-      const setEntry = async ([key, value, entryOptions]: readonly [
-        string,
-        unknown,
-        SetOptions?,
-      ]): Promise<void> => {
-        try {
-          const checkedOptions = this.#calls.core.options.check('an entry of mset', entryOptions)
-          // A `set` resolves to a version, or to a SetResult if it has a condition.
-          const outcome = (await this.#set('mset', key, value, { ...options, ...checkedOptions })) as
-            | Version
-            | SetResult<unknown>
-          if ('ok' in outcome && !outcome.ok)
-            throw new CacheError('CONDITION_FAILED', 'the condition did not hold')
-          if (mergesWrites && outcomes.get(key) instanceof CacheError) return
-          outcomes.set(key, 'ok' in outcome ? outcome.version : outcome)
-        } catch (error) {
-          outcomes.set(key, this.#calls.failure(error, 'mset', key))
-        }
+      // A table merges the writes of a row, so a later write of a key does not make up for a failed one.
+      const results = new MsetResults({ keepsFailures: this.#store.link.table !== undefined })
+      const runningWrites = new Map<string, Promise<void>>()
+      const setEntry = (entry: EntryTuple): Promise<void> => {
+        const [key] = entry
+        // The results of a key are recorded in the order of its entries, so that its last write counts.
+        const write = Promise.all([this.#setEntry(entry, options), runningWrites.get(key)]).then(
+          ([result]) => {
+            results.record(key, result)
+            if (runningWrites.get(key) === write) runningWrites.delete(key)
+          },
+        )
+        runningWrites.set(key, write)
+        return write
       }
       await writeList(this.#calls, listOfEntries(entries), {
         isWrite: true,
@@ -141,8 +141,10 @@ export class StoredRegion {
         keyOf: (pair) => this.canonicalKey(keyOfEntry(pair)),
         sendEarly: setEntry,
         undroppableTags: (pair) => pair?.[2]?.tags ?? options?.tags ?? [],
+      }).catch((error: unknown) => {
+        throw results.interruptedBy(error)
       })
-      return outcomes
+      return results.versions()
     })
   }
 
@@ -175,6 +177,18 @@ export class StoredRegion {
 
   async flush(): Promise<void> {
     await this.#store.flusher?.flush()
+  }
+
+  async #setEntry(
+    [key, value, entryOptions]: EntryTuple,
+    options: SetOptions | undefined,
+  ): Promise<Version | CacheError> {
+    try {
+      const checkedOptions = this.#calls.core.options.check('an entry of mset', entryOptions)
+      return versionOf(await this.#set('mset', key, value, { ...options, ...checkedOptions }))
+    } catch (error) {
+      return toCacheError(error)
+    }
   }
 
   #set(

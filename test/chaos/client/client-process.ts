@@ -153,9 +153,8 @@ class ChaosClient {
     const round = this.#probes++
     const entries = Array.from({ length: PROBES }, (_, at) => [`probe-${round}-${at}`, at] as const)
     try {
-      const results = await cache.mset(entries, { durability: 'all', ttl: 10_000, timeout: timeoutMs })
-      const failed = [...results.values()].find((result) => 'code' in result)
-      return { problem: failed === undefined ? undefined : writeProblem(failed) }
+      await cache.mset(entries, { durability: 'all', ttl: 10_000, timeout: timeoutMs })
+      return { problem: undefined }
     } catch (error) {
       return { problem: writeProblem(error) }
     }

@@ -74,10 +74,7 @@ export class Counters {
     const { still } = this.#options
     for (let from = 0; from < still; from += BATCH) {
       const numbers = numbersFrom(from, Math.min(still, from + BATCH))
-      const results = await this.#cache.mset(
-        numbers.map((at) => [`still-${at}`, this.#constantValue(at)] as const),
-      )
-      for (const result of results.values()) if (result instanceof Error) throw result
+      await this.#cache.mset(numbers.map((at) => [`still-${at}`, this.#constantValue(at)] as const))
     }
   }
 

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, type MockInstance, vi } from 'vitest'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 import { type Bench, openBench } from '../../support/clients/client-on-loopback.ts'
@@ -105,7 +106,7 @@ describe('unsupported arguments of writes other than set', () => {
 
   it('mset, batches and atomic groups reject unsupported arguments for an individual key', async () => {
     const { cache, run, cluster } = await open()
-    const entries = await run(cache.mset([['a', 1, { EX: 60 } as never]]))
+    const entries = await run(resultsOfMset(cache.mset([['a', 1, { EX: 60 } as never]])))
     expect(entries.get('a')).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'a' })
     const [result] = await run(
       cache

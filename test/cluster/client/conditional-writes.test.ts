@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
@@ -51,11 +52,13 @@ describe('conditional writes', () => {
     const { cache, run } = await open()
     const version = await run(cache.set('a', 1))
     const outcomes = await run(
-      cache.mset([
-        ['a', 2, { when: { version } }],
-        ['b', 2, { when: 'present' }],
-        ['c', 2],
-      ]),
+      resultsOfMset(
+        cache.mset([
+          ['a', 2, { when: { version } }],
+          ['b', 2, { when: 'present' }],
+          ['c', 2],
+        ]),
+      ),
     )
     const stored = { sequence: expect.any(Number) }
     expect([outcomes.get('a'), outcomes.get('c')]).toMatchObject([stored, stored])
@@ -95,10 +98,12 @@ describe('a failed write condition on a large entry', () => {
       if (to === 'app') receivedBytes += body.length
     }
     const outcomes = await run(
-      cache.mset([
-        ['a', 1, { when: 'absent' }],
-        ['b', large, { when: 'absent' }],
-      ]),
+      resultsOfMset(
+        cache.mset([
+          ['a', 1, { when: 'absent' }],
+          ['b', large, { when: 'absent' }],
+        ]),
+      ),
     )
     expect([...outcomes.values()]).toMatchObject([{ code: 'CONDITION_FAILED' }, { code: 'CONDITION_FAILED' }])
     expect(receivedBytes).toBeLessThan(large.length)

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { PORTION_MAX } from '../../../src/client/calls/portions.ts'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 import { openBench } from '../../support/clients/client-on-loopback.ts'
@@ -75,12 +76,14 @@ describe('calls with a short list of keys', () => {
   it('mget returns the values in order, mset returns an outcome per key, and mdelete returns a count', async () => {
     const { cache, run } = await open()
     const outcomes = await run(
-      cache.mset([
-        ['a', 1],
-        ['b', 2, { ttl: '1s' }],
-        ['', 3],
-        ['c', () => {}],
-      ]),
+      resultsOfMset(
+        cache.mset([
+          ['a', 1],
+          ['b', 2, { ttl: '1s' }],
+          ['', 3],
+          ['c', () => {}],
+        ]),
+      ),
     )
     expect([...outcomes.keys()]).toEqual(['a', 'b', '', 'c'])
     expect(outcomes.get('')).toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -142,7 +145,7 @@ describe('failures of multi-key calls', () => {
     const node = cluster.node(0)
     node.behave = () => 'VALUE_TOO_LARGE'
     const keys = Array.from({ length: 30 }, (_, i) => `k${i}`)
-    const outcomes = await run(cache.mset(keys.map((key) => [key, 1] as const)))
+    const outcomes = await run(resultsOfMset(cache.mset(keys.map((key) => [key, 1] as const))))
     for (const key of keys) {
       if (cluster.primaryOf(key) === node) expect(outcomes.get(key)).toBeInstanceOf(CacheError)
       else expect(outcomes.get(key)).toMatchObject({ sequence: expect.any(Number) })
@@ -189,7 +192,7 @@ describe('failures of multi-key calls', () => {
     const { cache, run, cluster } = await openBench()
     for (const node of cluster.nodes)
       node.behave = (op) => (op.key === 'user:2000' ? 'PERMISSION_DENIED' : undefined)
-    const outcomes = await run(cache.mset(pairs))
+    const outcomes = await run(resultsOfMset(cache.mset(pairs)))
     expect([...outcomes.keys()]).toEqual(keys)
     const stored = keys.filter((key) => !(outcomes.get(key) instanceof CacheError))
     expect(stored.length).toBeLessThan(2000 + 5 * PORTION_MAX)
@@ -217,7 +220,10 @@ describe('failures of multi-key calls', () => {
     for (const node of cluster.nodes) node.behave = (op) => (op.key === 'user:2500' ? 'hold' : undefined)
     expect(await aborted((signal) => cache.mget(keys, { signal }))).toMatchObject({ code: 'ABORTED' })
     expect(await aborted((signal) => cache.mdelete(keys, { signal }))).toMatchObject({ key: 'user:2500' })
-    const outcomes = (await aborted((signal) => cache.mset(pairs, { signal }))) as Map<string, CacheError>
+    const outcomes = (await aborted((signal) => resultsOfMset(cache.mset(pairs, { signal })))) as Map<
+      string,
+      CacheError
+    >
     expect(outcomes.get('user:9999')).toMatchObject({ outcome: 'none' })
     expect(await failure(cache.mget(keys, { signal: AbortSignal.abort() }))).toMatchObject({
       code: 'ABORTED',

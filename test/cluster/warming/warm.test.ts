@@ -257,7 +257,8 @@ describe('a warming run', () => {
     async (code) => {
       const on = await open()
       const refusal = new CacheError(code, 'this region takes no plain set')
-      const mset = vi.spyOn(on.cache, 'mset').mockResolvedValue(new Map([['k0', refusal]]))
+      const failure = new CacheError(code, 'mset failed', { results: new Map([['k0', refusal]]) })
+      const mset = vi.spyOn(on.cache, 'mset').mockRejectedValue(failure)
       let isClosed = false
       function* endless() {
         try {

@@ -12,6 +12,7 @@ import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
 import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { LevelStore } from '../../../src/adapters/level/level-store.ts'
 import { connect } from '../../../src/client/connect.ts'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import type { Epoch } from '../../../src/kernel/ids.ts'
 import { CacheNode } from '../../../src/node/cache-node.ts'
 import { NodeCore } from '../../../src/node/node-core.ts'
@@ -98,7 +99,7 @@ it('metrics and logs show a cut link between two nodes, and the replica that lag
   const replication = { partitions: 3, backlog: '1mb', replicaTimeout: '60s' }
   const { cores, cache, poll, metric, logged } = await start(3, { replication, limits: { value: '128kb' } })
   setCut(true)
-  await cache.mset(largeEntries(20), { durability: 'all', timeout: '1s' })
+  await resultsOfMset(cache.mset(largeEntries(20), { durability: 'all', timeout: '1s' }))
   const writesWithin = async (node: ObservedNode, le: string) =>
     (await node.figure('ringcache_request_duration_seconds', { kind: 'write', le })) ?? Number.NaN
   await poll(

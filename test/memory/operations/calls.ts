@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import type * as Warming from '../../../src/warming/index.ts'
 import { fromDist } from '../../harness/dist.ts'
 import { until } from '../../support/runner/patience.ts'
@@ -98,7 +99,7 @@ export const CALLS: Operations = {
     const entries = pages.make(MB / 2, Math.min(...plan.valueBytes, 16_000))
     const keys = entries.map(([key]) => key)
     for (const writer of clients.slice(0, 3)) {
-      await writer.mset(entries)
+      await resultsOfMset(writer.mset(entries))
       await Promise.all(clients.map((cache) => pages.read(keys, cache)))
     }
     await Promise.all(

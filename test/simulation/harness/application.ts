@@ -6,6 +6,7 @@
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetResult } from '../../../src/client/calls/shown-entry.ts'
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -231,7 +232,7 @@ export class Application {
     const open = chosen.map(([key, value]) => recorder.begin(process, key, 'set', { value }))
     this.operations += chosen.length
     try {
-      const results = await cache.mset(chosen)
+      const results = await resultsOfMset(cache.mset(chosen))
       chosen.forEach(([key], i) => {
         const result = results.get(key)
         if (result instanceof CacheError) {

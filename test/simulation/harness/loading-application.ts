@@ -194,8 +194,8 @@ export class LoadingApplication {
     const value = witness.given(CROWDED)
     const options = { ttl: 10_000, tags: 'all' }
     await this.#attempt('mset', async () => {
-      const results = await cache.mset(CROWD.map((key) => [key, value, options] as const))
-      if ([...results.values()].every((result) => !(result instanceof CacheError))) witness.settled(value)
+      await cache.mset(CROWD.map((key) => [key, value, options] as const))
+      witness.settled(value)
     })
   }
 

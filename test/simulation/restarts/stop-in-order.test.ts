@@ -64,7 +64,7 @@ class Load {
         const value = `${worker}/${i}`
         const result = await cache.mset([[key, value]])
         const version = result.get(key)
-        if (version === undefined || version instanceof Error) throw version ?? new Error('no result')
+        if (version === undefined) throw new Error('no result')
         this.newest.set(key, { version, value })
         return
       }

@@ -7,7 +7,6 @@ import type { StoredCache } from '../../../src/client/cache.ts'
 import type { GetOrSetOptions } from '../../../src/client/loading/load-options.ts'
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import type { ReadOptions, SetOptions } from '../../../src/client/options/client-options.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { BUSY_PREFIX, BUSY_TAG, type CallContext, type ClientCall } from './workload.ts'
 
 /** The members of `Cache` that no workload uses, each with the reason. */
@@ -87,14 +86,9 @@ function each<Options>(
   )
 }
 
-/**
- * Throws the first error in the results of `mset` or `batch`, which report the failures of single keys instead of
- * rejecting.
- */
-export function throwFailures(results: Map<string, unknown> | readonly BatchResult<unknown>[]): void {
-  if (results instanceof Map) {
-    for (const result of results.values()) if (result instanceof CacheError) throw result
-  } else for (const result of results) if (!result.ok) throw result.error
+/** Throws the first error in the results of `batch`, which reports the failures of single keys instead of rejecting. */
+export function throwFailures(results: readonly BatchResult<unknown>[]): void {
+  for (const result of results) if (!result.ok) throw result.error
 }
 
 async function loadOne({ key, load }: CallContext): Promise<unknown> {
@@ -135,12 +129,10 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
     ),
   ],
   mset: each('mset', STORE, SET_OPTIONS, (c, options) =>
-    c.cache
-      .mset(
-        c.keys.map((key) => [key, c.value] as const),
-        options,
-      )
-      .then(throwFailures),
+    c.cache.mset(
+      c.keys.map((key) => [key, c.value] as const),
+      options,
+    ),
   ),
   delete: [
     call('delete', DELETE, (c) => c.cache.delete(c.key)),

@@ -186,7 +186,7 @@ async function callLong(cache: StoredCache, call: LongCall, workload: Workload):
       return cache.mdelete(keys)
     case 'mset': {
       const entries = keys.map((key) => [key, LISTED_VALUE] as const)
-      return throwFailures(await cache.mset(entries, options))
+      return cache.mset(entries, options)
     }
     case 'batch': {
       const batch = cache.batch()

@@ -4,6 +4,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { type Change, type Held, OrderModel } from './order-model.ts'
 
@@ -151,7 +152,7 @@ export class OverlappingCalls {
         ],
         options,
       )
-      const last = call.then((outcomes) =>
+      const last = resultsOfMset(call).then((outcomes) =>
         'code' in (outcomes.get(key) ?? {}) ? Promise.reject(outcomes.get(key)) : 0,
       )
       // Record the outcome of the first write as unknown, because `mset` reports only the last outcome of a key.

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { CacheClient } from '../../../src/client/cache-client.ts'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { openBench } from '../../support/clients/client-on-loopback.ts'
 
@@ -83,20 +84,18 @@ describe('the method name and stack trace of an error', () => {
     }
   })
 
-  it('identify the call when `mset` or a batch returns the error as a result', async () => {
-    const { cache, run, cluster } = await openBench()
+  it('identify the call in the results of `mset` and of a batch', async () => {
+    const { cache, run, failure, cluster } = await openBench()
     for (const node of cluster.nodes) node.behave = () => 'VALUE_TOO_LARGE'
     const calls = {
       mset: async () => await cache.mset({ a: 1, b: 2 }),
       execute: async () => await cache.batch().set('a', 1).execute(),
     }
-    const outcomes = await run(calls.mset())
-    for (const key of ['a', 'b']) {
-      const error = outcomes.get(key)
-      expect(error).toMatchObject({ code: 'VALUE_TOO_LARGE', operation: 'mset', key })
-      expect(leadsToCaller(error, 'mset')).toBe(true)
-      expect((error as CacheError).stack).toMatch(/^CacheError: .*as the test asked/)
-    }
+    const error = (await failure(calls.mset())) as CacheError
+    expect(leadsToCaller(error, 'mset')).toBe(true)
+    expect(error.stack).toMatch(/^CacheError: .*as the test asked/)
+    for (const key of ['a', 'b'])
+      expect(error.results?.get(key)).toMatchObject({ code: 'VALUE_TOO_LARGE', operation: 'mset', key })
     const [result] = await run(calls.execute())
     if (result === undefined || result.ok) throw new Error('the batch did not fail')
     expect(result.error).toMatchObject({ operation: 'set', key: 'a' })
@@ -129,7 +128,7 @@ describe('an error', () => {
     Error.stackTraceLimit = 0
     try {
       const one = (await failure(cache.get('k'))) as CacheError
-      const other = (await run(cache.mset({ k: 1 }))).get('k') as CacheError
+      const other = (await run(resultsOfMset(cache.mset({ k: 1 })))).get('k') as CacheError
       for (const error of [one, other]) {
         expect(error).toMatchObject({ code: 'PERMISSION_DENIED', key: 'k' })
         expect(error.stack).toBe('CacheError: as the test asked')

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import type { CallOptions } from '../../../src/client/options/client-options.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 import { type Bench, openBench } from '../../support/clients/client-on-loopback.ts'
@@ -145,9 +146,7 @@ describe('the methods of the client', () => {
     touch: (cache, options) => cache.touch('k', options),
     increment: (cache, options) => cache.increment('k', 1, options),
     decrement: (cache, options) => cache.decrement('k', 1, options),
-    mset: async (cache, options) => {
-      throw (await cache.mset({ k: 1, l: 2 }, options)).get('l')
-    },
+    mset: (cache, options) => cache.mset({ k: 1, l: 2 }, options),
     mdelete: (cache, options) => cache.mdelete(['k', 'l'], options),
     atomic: (cache, options) => cache.atomic().set('k', 1).execute(options),
     clear: (cache, options) => cache.clear(options),
@@ -255,7 +254,7 @@ describe('abort signals', () => {
     const { cache, run, node, time } = await oneNode()
     node.behave = (op) => (op.key === 'held' ? 'hold' : undefined)
     const controller = new AbortController()
-    const writes = cache.mset({ held: 1, done: 2 }, { signal: controller.signal })
+    const writes = resultsOfMset(cache.mset({ held: 1, done: 2 }, { signal: controller.signal }))
     await time.advance(1)
     controller.abort()
     const outcomes = await run(writes)

@@ -32,7 +32,7 @@ function openLazyBench(options: ConnectOptions = {}, nodes = 3): LazyBench {
   return { ...bench, cache, events, startCluster }
 }
 
-/** Throws `result` if it is an error. Calls such as `mset` and batches return their errors instead of throwing them. */
+/** Throws `result` if it is an error. Batches return their errors instead of throwing them. */
 function throwIfError(result: unknown): unknown {
   if (result instanceof Error) throw result
   return result
@@ -49,7 +49,7 @@ const CALLS: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = 
   ['set of a large value', (cache) => cache.set('k', Buffer.alloc(200_000)), expect.anything()],
   ['increment', (cache) => cache.increment('k'), 1],
   ['mget', (cache) => cache.mget(['a', 'b']), [undefined, undefined]],
-  ['mset', async (cache) => throwIfError([...(await cache.mset({ a: 1 })).values()][0]), expect.anything()],
+  ['mset', (cache) => cache.mset({ a: 1 }), expect.anything()],
   ['batch', async (cache) => unwrapBatchResult((await cache.batch().has('k').execute())[0]), false],
   ['atomic', (cache) => cache.atomic().set('k', 1).execute(), expect.objectContaining({ ok: true })],
   ['keys', (cache) => cache.keys(), []],

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
@@ -258,7 +259,7 @@ describe('a restarted node', () => {
     expect(time.monotonicMs() - before).toBeLessThan(2_010)
     expect(node.received).toHaveLength(0)
     expect(await run(cache.get(other))).toBe(other)
-    const outcomes = await run(cache.mset({ [own]: 1, [other]: other }))
+    const outcomes = await run(resultsOfMset(cache.mset({ [own]: 1, [other]: other })))
     expect(outcomes.get(own)).toMatchObject({ code: 'NO_ROLE', retryable: true })
     expect(outcomes.get(other)).toMatchObject({ sequence: expect.any(Number) })
   })

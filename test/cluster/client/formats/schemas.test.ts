@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto'
 import * as v from 'valibot'
 import { describe, expect, expectTypeOf, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
+import { resultsOfMset } from '../../../../src/client/operations/mset-results.ts'
 import { type Cache, type ConnectOptions, connect, type Mismatch } from '../../../../src/index.ts'
 import { shareCluster } from '../../../support/clients/client-on-cluster.ts'
 import { keyNamed } from '../../../support/clients/encryption-keys.ts'
@@ -44,7 +45,7 @@ describe('a region with a schema', () => {
       expect(await failure(users.getOrSet('a', () => wrong))).toMatchObject({ message: refusal.message })
       expect(await failure(users.set('a', undefined))).toMatchObject({ code: 'SERIALIZATION' })
       expect(() => users.atomic().set('a', wrong)).toThrow('value.roles[1]')
-      expect((await run(users.mset({ a: wrong, b: ADA }))).get('a')).toMatchObject(refusal)
+      expect((await run(resultsOfMset(users.mset({ a: wrong, b: ADA })))).get('a')).toMatchObject(refusal)
       expect(await run(cache.keys())).toEqual(['b'])
     },
   )

@@ -16,7 +16,6 @@ const EVE = { ...ADA, name: 'Eve' }
 const ROWS: Readonly<Partial<Record<Effect, Row | undefined>>> = { writes: EVE, deletes: undefined }
 const LIMIT = { limit: 1, window: 1000 }
 const versionOf = async (users: StoredCache) => ((await users.getEntry('a')) ?? expect.fail()).version
-const orThrow = (outcome: unknown) => (outcome instanceof Error ? Promise.reject(outcome) : outcome)
 
 /**
  * The client members that need no test case. Each member either leaves entries unchanged or is meant only for
@@ -144,10 +143,7 @@ const OPTIONS: Readonly<Record<string, readonly (readonly [Effect | 'done', unkn
 
 const WITH_OPTIONS = {
   set: ['writes', (users: StoredCache, options: SetOptions) => users.set('a', EVE, options)],
-  mset: [
-    'writes',
-    async (users: StoredCache, options: object) => orThrow((await users.mset({ a: EVE }, options)).get('a')),
-  ],
+  mset: ['writes', (users: StoredCache, options: object) => users.mset({ a: EVE }, options)],
   delete: ['deletes', (users: StoredCache, options: DeleteOptions) => users.delete('a', options)],
   mdelete: ['deletes', (users: StoredCache, options: object) => users.mdelete(['a'], options)],
   evict: ['evicts', (users: StoredCache, options: object) => users.evict('a', options)],

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { resultsOfMset } from '../../../../src/client/operations/mset-results.ts'
 import { TableLocked } from '../../../../src/client/stores/table-store.ts'
 import { sleep } from '../../../../src/kernel/timing/sleep.ts'
 import { ADA, openTable } from './stored-table.ts'
@@ -156,7 +157,7 @@ describe('writes that fail on a database lock', () => {
       const { users, table, run, records } = await openTable('through')
       table.locked.add('a')
       table.blames = blames
-      const outcomes = await run(users.mset([['a', { name: 'Eve' }], ...rowsOf('good', 20)]))
+      const outcomes = await run(resultsOfMset(users.mset([['a', { name: 'Eve' }], ...rowsOf('good', 20)])))
       expect(outcomes.get('a')).toMatchObject({ code: 'STORAGE_FAILED', outcome: 'none' })
       expect([table.rows.size, await records('pending')]).toEqual([21, []])
       expect(table.writes.length).toBeLessThan(60)

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
 import { openClient } from '../../../../src/client/cache-client.ts'
+import { resultsOfMset } from '../../../../src/client/operations/mset-results.ts'
 import { resolveSettings } from '../../../../src/client/options/client-options.ts'
 import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { PendingRecords } from '../../../../src/client/stores/pending-records.ts'
@@ -49,10 +50,12 @@ describe.each(['behind', 'through'] as const)('a region with write-%s to a datab
   it('reports a key as failed if an mset writes it twice and only the second write succeeds', async () => {
     const { users, run } = await openTable(mode)
     const outcomes = await run(
-      users.mset([
-        ['a', { name: 'Eve' }, { ttl: -5 }],
-        ['a', { city: 'Rome' }],
-      ]),
+      resultsOfMset(
+        users.mset([
+          ['a', { name: 'Eve' }, { ttl: -5 }],
+          ['a', { city: 'Rome' }],
+        ]),
+      ),
     )
     expect(outcomes.get('a')).toMatchObject({ code: 'INVALID_ARGUMENT' })
   })

@@ -4,6 +4,7 @@ import { runInNewContext } from 'node:vm'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import type { CacheClient } from '../../../../src/client/cache-client.ts'
+import { resultsOfMset } from '../../../../src/client/operations/mset-results.ts'
 import { avro } from '../../../../src/integrations/avro.ts'
 import type { TestNode } from '../../../../src/testing/index.ts'
 import { openStored } from './stored-cluster.ts'
@@ -144,7 +145,7 @@ describe('write-behind', () => {
       region: { maxPendingBytes: 64 * 1024 },
     })
     store.isDown = true
-    const outcomes = await run(users.mset(entries(200, () => randomBytes(1000))))
+    const outcomes = await run(resultsOfMset(users.mset(entries(200, () => randomBytes(1000)))))
     const accepted = [...outcomes].flatMap(([key, outcome]) => (outcome instanceof Error ? [] : [key]))
     expect(accepted.length).toBeGreaterThan(50)
     expect(accepted.length).toBeLessThan(70)
