@@ -22,7 +22,7 @@ export interface LimitedCall {
   readonly algorithm: number
   readonly limit: number
   readonly windowMs: number
-  /** How much of the limit the call uses. A call of cost 0 only queries the state. */
+  /** How much of the limit the call uses. A call of cost 0 only asks whether a call of cost 1 would pass. */
   readonly cost: number
   /** How long all calls are refused after a call has exceeded the limit. With 0, there is no such penalty. */
   readonly blockMs: number
@@ -146,7 +146,9 @@ export class LimitState {
   }
 
   /** The earliest time at which the limit has capacity for the call. */
-  #allowedAtMs({ algorithm, limit, windowMs, cost }: LimitedCall, nowMs: number): number {
+  #allowedAtMs(call: LimitedCall, nowMs: number): number {
+    const { algorithm, limit, windowMs } = call
+    const cost = Math.max(1, call.cost)
     const [first] = this.uses
     if (first === undefined) return nowMs
     if (algorithm === LimitAlgorithm.tokenBucket) {

@@ -38,6 +38,8 @@ class Limit {
 }
 
 const sum = (passed: readonly Passed[]): number => passed.reduce((total, { cost }) => total + cost, 0)
+/** The capacity that a call needs in order to pass. */
+const needed = (cost: number): number => Math.max(1, cost)
 const steps = fc.array(
   fc.record({ afterMs: fc.double({ min: 0, max: 400, noNaN: true }), cost: fc.nat(3) }),
   {
@@ -60,7 +62,7 @@ describe('a rate limit', () => {
         for (const { afterMs, cost } of calls) {
           nowMs += afterMs
           if (nowMs >= begunMs + WINDOW_MS) used = 0
-          const fits = used + cost <= limit
+          const fits = used + needed(cost) <= limit
           const call = { algorithm: LimitAlgorithm.fixed, limit, windowMs: WINDOW_MS, cost, blockMs: 0 }
           const { isAllowed, remaining } = one.call(call, nowMs)
           expect(isAllowed).toBe(fits)
@@ -85,8 +87,8 @@ describe('a rate limit', () => {
           const since = (ms: number): number => sum(one.passed.filter(({ atMs }) => atMs > nowMs - ms))
           const [inWindow, inLonger] = [since(WINDOW_MS), since((WINDOW_MS * 33) / 32)]
           const { isAllowed } = one.call(call, nowMs)
-          if (inWindow + cost > limit) expect(isAllowed).toBe(false)
-          if (inLonger + cost <= limit) expect(isAllowed).toBe(true)
+          if (inWindow + needed(cost) > limit) expect(isAllowed).toBe(false)
+          if (inLonger + needed(cost) <= limit) expect(isAllowed).toBe(true)
         }
       }),
     )
@@ -104,7 +106,7 @@ describe('a rate limit', () => {
           const call = { algorithm: LimitAlgorithm.tokenBucket, limit, windowMs: WINDOW_MS, cost, blockMs: 0 }
           const { isAllowed, remaining } = one.call(call, nowMs)
           // Skips the check if the available tokens and the cost differ by no more than a rounding error.
-          if (Math.abs(tokens - cost) > 0.01) expect(isAllowed).toBe(tokens > cost)
+          if (Math.abs(tokens - needed(cost)) > 0.01) expect(isAllowed).toBe(tokens > needed(cost))
           if (isAllowed) tokens -= cost
           expect(Math.abs(remaining - tokens)).toBeLessThan(1.01)
         }
@@ -123,6 +125,7 @@ describe('a rate limit', () => {
           const call = { algorithm, limit, windowMs: WINDOW_MS, cost, blockMs }
           const before = one.call({ ...call, cost: 0 }, nowMs)
           const { isAllowed, retryMs, refused, resetMs } = one.call(call, nowMs)
+          if (cost === 1) expect(before.isAllowed).toBe(isAllowed)
           if (nowMs < blockedMs) expect(isAllowed).toBe(false)
           expect(resetMs).toBeGreaterThanOrEqual(nowMs)
           if (isAllowed || cost === 0) {
