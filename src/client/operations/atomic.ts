@@ -190,11 +190,16 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     )
   }
 
-  /** Sends the group. Rejects with INVALID_ARGUMENT when the keys are in different partitions. */
+  /**
+   * Sends the group. Rejects with INVALID_ARGUMENT when the keys are in different partitions. An empty group succeeds
+   * without a request.
+   */
   execute(options?: WriteOptions): Promise<AtomicResult<R>> {
     const calls = this.#calls
     return calls.enter('atomic.execute', undefined, options, (checkedOptions) =>
-      calls.send(new AtomicCall(calls, this.#checks, this.#writes, checkedOptions), checkedOptions),
+      this.#checks.length === 0 && this.#writes.length === 0
+        ? Promise.resolve<AtomicResult<unknown>>({ ok: true, results: [] })
+        : calls.send(new AtomicCall(calls, this.#checks, this.#writes, checkedOptions), checkedOptions),
     ) as Promise<AtomicResult<R>>
   }
 
@@ -302,8 +307,8 @@ class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
 
   locate(_slot: number, target: Target): void {
     const members = [...this.#checks, ...this.#writes]
-    const first = members[0]
-    if (first === undefined) throw invalidArgument('an atomic group needs at least one check or write')
+    // `execute` does not send an empty group.
+    const first = members[0] as Check | Write
     if (members.length > ATOMIC_MEMBERS_MAX) {
       throw invalidArgument(`an atomic group holds at most ${ATOMIC_MEMBERS_MAX} checks and writes`)
     }

@@ -52,7 +52,11 @@ describe('an atomic group', () => {
     const error = (await failure(cache.atomic().set('a', 1).set('b', 1).set('c', 1).execute())) as CacheError
     expect(error.code).toBe('INVALID_ARGUMENT')
     expect(error.message).toContain('{group}')
-    expect(await failure(cache.atomic().execute())).toMatchObject({ code: 'INVALID_ARGUMENT' })
+  })
+
+  it('succeeds if it is empty', async () => {
+    const { cache, run } = await open()
+    expect(await run(cache.atomic().execute())).toEqual({ ok: true, results: [] })
   })
 })
 
