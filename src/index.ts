@@ -84,7 +84,7 @@ export type { UpdateContext } from './client/updates/draft.ts'
 export type { Change, KeyPattern, Watch } from './client/watches/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'
-export type { Bytes, Duration } from './kernel/units.ts'
+export type { Bytes, Duration, TemporalDuration } from './kernel/units.ts'
 export type {
   CallMessage,
   LoadMessage,

@@ -90,7 +90,7 @@ It exits with code ${EXIT.failed} if a node was killed, died while it stopped, o
 
 ## Input and output
 
-Durations and sizes are written as in \`cluster.yaml\`: \`250ms\`, \`30s\`, \`1.5h\`, \`7d\` and \`512kb\`, \`64mb\`, \`2gb\`. A bare number means
+Durations and sizes are written as in \`cluster.yaml\`: \`250ms\`, \`30s\`, \`1.5h\`, \`7d\` and \`512kb\`, \`64mb\`, \`2gb\`. On the command line, a bare number means
 milliseconds or bytes. A duration below 1000 needs a unit, because it was probably meant in seconds.
 
 Values and messages are JSON. Other types use the notation of exports, such as \`{"$date":"2026-01-31T12:00:00Z"}\`. An integer

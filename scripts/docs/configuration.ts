@@ -9,7 +9,7 @@ const INTRODUCTION = `# Configuration
 
 One YAML file, \`cluster.yaml\`, describes a cluster. All its nodes read it. Only \`nodes\` is required.
 
-Durations are numbers with a unit (\`250ms\`, \`30s\`, \`5m\`, \`1h\`, \`7d\`); a bare number is **milliseconds**. Sizes are numbers
+Durations are numbers with a unit (\`250ms\`, \`30s\`, \`5m\`, \`1h\`, \`7d\`); a bare number other than 0 is refused. Sizes are numbers
 with a unit in powers of 1024 (\`512kb\`, \`64mb\`, \`2gb\`); a bare number is bytes. A misspelt or duplicate option, or a
 value out of range, is refused with file, line and column.
 

@@ -1,7 +1,7 @@
 /** Lists and changes the alerts of a running cluster. */
 
 import { invalidArgument } from '../kernel/errors.ts'
-import { type Duration, parseDurationMs } from '../kernel/units.ts'
+import { type Duration, isTemporalDuration, parseDurationMs } from '../kernel/units.ts'
 import type { AlertMessage } from '../wire/services/admin.ts'
 import { checkOptions } from './arguments.ts'
 import type { AdminLink } from './link.ts'
@@ -24,7 +24,7 @@ export interface AlertChanges {
    * duration such as `'500ms'` for a lag. The other metrics take a number: entries per second, nodes, or a count per
    * minute.
    */
-  readonly threshold?: number | string | undefined
+  readonly threshold?: number | string | Duration | undefined
   /**
    * The time for which the metric must breach the threshold before the alert fires, such as `'5m'`. The default is 0.
    */
@@ -73,14 +73,14 @@ export class AdminAlerts {
   }
 }
 
-function thresholdOf(given: number | string, metric: string): number {
+function thresholdOf(given: number | string | Duration, metric: string): number {
   const text = String(given)
   if (metric.endsWith('Lag')) {
     // Require a unit, because a bare number would be ambiguous: other options use milliseconds, but `list` returns lag
     // thresholds in seconds.
-    if (!/[a-z]$/.test(text))
+    if (!isTemporalDuration(given) && !/[a-z]$/.test(text))
       throw invalidArgument(`threshold is ${text}; give a lag with its unit, such as 500ms`)
-    return parseDurationMs(text, 'threshold') / 1000
+    return parseDurationMs(given, 'threshold') / 1000
   }
   const [, number, percent] = /^(\d+(?:\.\d+)?)\s*(%?)$/.exec(text) ?? []
   if (number === undefined || (percent && metric !== 'memory' && metric !== 'hitRatio'))

@@ -1,7 +1,7 @@
 /** Suggests what the user probably meant by an invalid value or option name in the configuration. */
 
 import { misleadingCharacter } from './characters.ts'
-import { AMBIGUOUS_NUMBER, type Kind } from './kinds.ts'
+import { AMBIGUOUS_NUMBER, bareDuration, type Kind } from './kinds.ts'
 
 /**
  * A known name is suggested for a misspelled word only if the two differ in at most this many letters, and in fewer
@@ -31,11 +31,12 @@ const TRUTH: Readonly<Record<string, string>> = {
 
 /** Returns a hint that says what to write instead of `value`, or undefined if no similar value is allowed. */
 export function correctionOf(kind: Kind<unknown>, value: unknown): string | undefined {
-  if (typeof value !== 'string') return undefined
+  if (typeof value !== 'string') return unitCorrection(kind, value)
   const misleading = misleadingCharacter(value)
   if (misleading !== undefined) return `. It contains ${misleading.what}`
   const meant = candidates(value).find((text) => text !== value && kind.parse(text) !== undefined)
-  if (meant === undefined) return undefined
+  const withUnit = unitCorrection(kind, meant ?? value)
+  if (meant === undefined || withUnit !== undefined) return withUnit
   const isNumber = AMBIGUOUS_NUMBER.test(value) && kind.parse(Number(value)) !== undefined
   return isNumber ? `. Write ${meant} or ${Number(value)}` : `. Write ${meant}`
 }
@@ -50,6 +51,16 @@ export function structureCorrection(value: unknown, name: string | number | unde
   const [misleading] = texts.flatMap((text) => misleadingCharacter(text) ?? [])
   if (misleading !== undefined) return `. It contains ${misleading.what}`
   return isText && /^[A-Za-z]\w*:\S/.test(value) ? '. Write a space after the colon' : undefined
+}
+
+/** Returns a hint with the allowed spellings of a duration that lacks its unit. */
+function unitCorrection(kind: Kind<unknown>, value: unknown): string | undefined {
+  const number = bareDuration(kind, value)
+  if (number === undefined) return undefined
+  const spellings = Object.entries({ s: 'seconds', ms: 'milliseconds' })
+    .filter(([unit]) => kind.parse(`${number}${unit}`) !== undefined)
+    .map(([unit, name]) => `${number}${unit} for ${name}`)
+  return spellings.length === 0 ? undefined : `. Write ${spellings.join(', or ')}`
 }
 
 function candidates(value: string): string[] {

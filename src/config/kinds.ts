@@ -3,7 +3,7 @@
 import { isTimeZone, SCHEDULE_ALLOWED, TIME_ZONE_ALLOWED } from '../jobs/schedule.ts'
 import { type Address, parseAddress } from '../kernel/address.ts'
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
-import { parseBytes, parseDurationMs } from '../kernel/units.ts'
+import { isTemporalDuration, parseBytes, parseDurationMs } from '../kernel/units.ts'
 
 export interface Kind<T> {
   /** A description of the allowed values. Error messages print it after the word "allowed:". */
@@ -17,6 +17,8 @@ export interface Kind<T> {
   readonly text: boolean
   /** Whether the value is a secret, which error messages must never show. */
   readonly isSecret?: true
+  /** Whether the value is a duration. In a file, a duration other than 0 needs a unit. */
+  readonly isDuration?: true
   /**
    * Parses a value, or returns undefined if the value is not allowed. A number or boolean may be given as a string, for
    * example by an environment variable.
@@ -34,8 +36,9 @@ export function duration(min: string, max: string): Kind<number> {
   const [minMs, maxMs] = [parseDurationMs(min), parseDurationMs(max)]
   return {
     allowed: `a duration from ${min} to ${max}`,
-    example: 'such as 250ms, 30s, 5m, 1h, 7d (a bare number is milliseconds)',
+    example: 'such as 250ms, 30s, 5m, 1h, 7d',
     text: false,
+    isDuration: true,
     parse: unambiguous((value) => within(quantity(parseDurationMs, value), minMs, maxMs)),
   }
 }
@@ -184,6 +187,11 @@ export const names: Kind<readonly string[]> = {
       : undefined,
 }
 
+/** Returns the number of a duration that lacks its unit, and undefined for any other value. 0 needs no unit. */
+export function bareDuration(kind: Kind<unknown>, value: unknown): number | undefined {
+  return (kind.isDuration && numberOf(value)) || undefined
+}
+
 function within(value: number | undefined, min: number, max: number): number | undefined {
   return value !== undefined && value >= min && value <= max ? value : undefined
 }
@@ -211,9 +219,9 @@ function unambiguous(parse: Kind<number>['parse']): Kind<number>['parse'] {
 }
 
 function quantity(parse: (value: number | string) => number, value: unknown): number | undefined {
-  if (typeof value !== 'number' && typeof value !== 'string') return undefined
+  if (typeof value !== 'number' && typeof value !== 'string' && !isTemporalDuration(value)) return undefined
   try {
-    return parse(numberOf(value) ?? value)
+    return parse(numberOf(value) ?? (value as string))
   } catch {
     return undefined
   }

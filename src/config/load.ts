@@ -158,8 +158,9 @@ function parse(decoded: DecodedText, fileName: string, surroundings: Surrounding
 }
 
 function validate(source: Source, { variables, home, memoryBytes, nodeCount }: Surroundings): ClusterConfig {
-  const problems: Problem[] = []
-  const file = clusterSchema.read(source.value, [], problems)
+  const found: Problem[] = []
+  const file = clusterSchema.read(source.value, [], found)
+  const problems = found.filter(({ isOnlyInFile }) => source.isFile || !isOnlyInFile)
   if (file !== undefined && problems.length === 0) file.auth = withSecret(file.auth, variables, problems)
   if (file !== undefined && problems.length === 0) problems.push(...contradictions(file))
   if (file === undefined || problems.length > 0) throw invalid(problems.map((one) => lineOf(one, source)))

@@ -8,7 +8,7 @@
  */
 
 import { correctionOf, structureCorrection } from './corrections.ts'
-import type { Kind } from './kinds.ts'
+import { bareDuration, type Kind } from './kinds.ts'
 import { type OptionPath, type Problem, unknownOption } from './problems.ts'
 
 export interface OptionDoc {
@@ -156,7 +156,13 @@ function describe<T>(
 
 function parse<T>(kind: Kind<T>, value: unknown, path: OptionPath, problems: Problem[]): T | undefined {
   const parsed = kind.parse(value)
-  if (parsed !== undefined) return parsed
+  if (parsed !== undefined) {
+    if (bareDuration(kind, value) !== undefined) {
+      const message = '; a duration needs a unit'
+      problems.push({ path, found: value, message, hint: correctionOf(kind, value), isOnlyInFile: true })
+    }
+    return parsed
+  }
   const allowed = kind.example === undefined ? kind.allowed : `${kind.allowed}, ${kind.example}`
   if (kind.isSecret === true && value !== undefined) {
     problems.push({ path, message: ` has an invalid value; allowed: ${allowed}` })

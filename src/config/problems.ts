@@ -28,6 +28,8 @@ export interface Problem {
   readonly hint?: string | undefined
   /** Whether the value is a string that YAML took for a number or a boolean. */
   readonly needsQuotes?: boolean
+  /** Whether the value is valid in a configuration object. In code, a duration may be a number of milliseconds. */
+  readonly isOnlyInFile?: boolean
   /**
    * A variant of `message` that does not quote the value. It is used if the value comes from an environment variable,
    * and so may be a secret. Omit this field if `message` does not quote the value.

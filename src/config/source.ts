@@ -25,6 +25,8 @@ import { substitute, type Variables } from './variables.ts'
 
 export interface Source {
   readonly value: unknown
+  /** False for an object that a program has built. */
+  readonly isFile: boolean
   /** Returns `file:line:column` of the value at `path`, or of its closest parent. */
   locate(path: OptionPath, atKey?: boolean): string
   written(path: OptionPath): WrittenOption
@@ -41,7 +43,12 @@ const SECRET_VALUE = /\b(?:secret|previousSecret|secretFile|hash)["']?:(?!\s*["'
  * `name` as the location.
  */
 export function objectSource(value: unknown, name: string): Source {
-  return { value, locate: () => name, written: () => ({ plain: undefined, variable: undefined }) }
+  return {
+    value,
+    isFile: false,
+    locate: () => name,
+    written: () => ({ plain: undefined, variable: undefined }),
+  }
 }
 
 /** Parses YAML. Syntax errors are returned as lines of text with their positions. */
@@ -82,6 +89,7 @@ export function yamlSource(
   }
   const source: Source = {
     value,
+    isFile: true,
     locate: (path, atKey = false) => place(find(document, path, atKey).offset),
     written: (path) => written(find(document, path, false).node, original),
   }

@@ -25,9 +25,6 @@ const PATH_ENDS = /^["'“„«‘\s\u200b\u2060]|["'”“»’\s\u200b\u2060]$
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern is meant to find control characters
 const CONTROL = /[\x01-\x1f\x7f]/
 
-/** A time to live below this value causes a warning, because it is probably a number of seconds without its unit. */
-const TTL_MIN_MS = 1000
-
 /** @param memoryBytes the total memory of the machine or container */
 export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   const { nodes, regions, backup } = file
@@ -55,8 +52,6 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   for (const [name, region] of Object.entries(regions)) {
     const path = ['regions', name, 'ttl']
     const { ttlMs, write } = givenIn(region, name)
-    if (ttlMs && ttlMs < TTL_MIN_MS)
-      warnings.push({ path, message: ` is ${ttlMs} milliseconds. Write ${ttlMs}s if you mean seconds` })
     for (const { message } of mistakesIn({ ttlMs }, write, 1))
       warnings.push({ path, message: ` is none${message}` })
   }

@@ -19,6 +19,7 @@ import { parseTtlMs } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Timer } from '../kernel/scheduler.ts'
+import type { Duration } from '../kernel/units.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption, isCache } from './cache-source.ts'
 import { checkedKey } from './key-checks.ts'
 import { clearUnder, keysUnder } from './key-range.ts'
@@ -43,7 +44,7 @@ export interface UnstorageDriverOptions {
    * The time to live of items written without a `ttl`, in seconds (as everywhere in unstorage) or as a string with a
    * unit. 0 and `'never'` mean no expiry. Default: `1d`.
    */
-  readonly ttl?: number | string
+  readonly ttl?: Duration
   /** The driver's module name, which Nitro includes in the options. The driver ignores it. */
   readonly driver?: string
 }
@@ -60,8 +61,8 @@ export interface UnstorageDriver {
   hasItem(key: string): Promise<boolean>
   getItem(key: string): Promise<string | null>
   getItemRaw(key: string): Promise<unknown>
-  setItem(key: string, value: string, options?: { readonly ttl?: number | string }): Promise<void>
-  setItemRaw(key: string, value: unknown, options?: { readonly ttl?: number | string }): Promise<void>
+  setItem(key: string, value: string, options?: { readonly ttl?: Duration }): Promise<void>
+  setItemRaw(key: string, value: unknown, options?: { readonly ttl?: Duration }): Promise<void>
   removeItem(key: string): Promise<void>
   getMeta(key: string): Promise<{ ttl?: number } | null>
   getKeys(base?: string): Promise<string[]>
@@ -163,7 +164,7 @@ class IdleClosingSource {
   }
 }
 
-function ttlOf(ttl: number | string): ReturnType<typeof timeToLive> {
+function ttlOf(ttl: Duration): ReturnType<typeof timeToLive> {
   if (typeof ttl === 'number' && !Number.isNaN(ttl)) return timeToLive(ttl * 1000)
   // A string of digits, such as an environment variable, also means seconds.
   if (/^\d+$/.test(String(ttl))) return ttlOf(Number(ttl))

@@ -10,7 +10,7 @@
  */
 
 import { invalidArgument } from './errors.ts'
-import { type Duration, parseDurationMs } from './units.ts'
+import { type Duration, isTemporalDuration, parseDurationMs } from './units.ts'
 
 type NameOf<O> = O extends object ? keyof O : never
 
@@ -153,6 +153,6 @@ function rangeOf(min: number, max: number): string {
 /** Describes a caller's value for an error message. It never throws, and does not show the content of objects. */
 export function shown(value: unknown): string {
   if (isPromise(value)) return 'a promise that was not awaited'
-  if (typeof value === 'string') return JSON.stringify(value)
+  if (typeof value === 'string' || isTemporalDuration(value)) return JSON.stringify(value)
   return Object(value) === value ? `of type ${typeof value}` : String(value)
 }

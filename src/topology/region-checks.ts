@@ -6,7 +6,7 @@
  */
 
 import { durationIn, integerIn } from '../kernel/option-checks.ts'
-import { parseBytes } from '../kernel/units.ts'
+import { isTemporalDuration, parseBytes } from '../kernel/units.ts'
 import {
   formatSetting,
   type GivenSettings,
@@ -90,8 +90,9 @@ function converted(name: SettingName, value: unknown, what: string): unknown {
   const amount = typeof value === 'number' ? value : String(value)
   if (values.kind === 'size') return parseBytes(amount, what)
   if (values.kind === 'count') return integerIn(amount as number, what, 0)
+  const duration = isTemporalDuration(value) ? value : amount
   return Math.round(
-    durationIn(amount, what, formatSetting(name, values.min), formatSetting(name, values.max)),
+    durationIn(duration, what, formatSetting(name, values.min), formatSetting(name, values.max)),
   )
 }
 

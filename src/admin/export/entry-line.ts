@@ -18,7 +18,7 @@ import * as is from '../../kernel/shapes.ts'
 import type { RegionMessage } from '../../wire/services/admin.ts'
 import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-json.ts'
 import { ReadableValues, type WrittenValue } from './readable-value.ts'
-import { parseExpiryMs, parseTtl, type ReadTtl } from './times.ts'
+import { parseExpiryMs, parseTtlMs } from './times.ts'
 
 /**
  * The version of the export format, which is increased when the meaning of lines changes. A reader accepts this version
@@ -46,8 +46,6 @@ export interface EntryLine {
   readonly expiresAtMs: number | undefined
   readonly tags: readonly string[]
   readonly accessControl: AccessControl | undefined
-  /** A warning if the entry's time to live is probably a mistake. */
-  readonly warning: string | undefined
 }
 
 export type Line = HeadLine | EndLine | EntryLine
@@ -121,7 +119,7 @@ export class EntryLines {
       throw serializationError(
         'the line has an integer beyond 2^53, but "form":"json" does not support BigInt: remove "form"',
       )
-    const { ms: expiresAtMs, warning } = readExpiry(line, nowMs)
+    const expiresAtMs = readExpiryMs(line, nowMs)
     return {
       kind: 'entry',
       region,
@@ -130,7 +128,6 @@ export class EntryLines {
       expiresAtMs,
       tags: (tags as readonly string[] | undefined) ?? [],
       accessControl: roles === undefined ? undefined : { roles: roles as readonly string[] },
-      warning,
     }
   }
 }
@@ -204,13 +201,13 @@ function readValue(line: Record<string, unknown>): WrittenValue {
   return { value, form }
 }
 
-function readExpiry({ expiresAt, ttl }: Record<string, unknown>, nowMs: number): ReadTtl {
+function readExpiryMs({ expiresAt, ttl }: Record<string, unknown>, nowMs: number): number | undefined {
   if (expiresAt !== undefined && ttl !== undefined)
     throw serializationError('an entry cannot have both "expiresAt" and "ttl"')
   if (ttl !== undefined) {
-    const { ms, warning } = parseTtl(ttl, nowMs)
-    return { ms: ms === undefined ? undefined : nowMs + ms, warning }
+    const ttlMs = parseTtlMs(ttl, nowMs)
+    return ttlMs === undefined ? undefined : nowMs + ttlMs
   }
   const isGiven = expiresAt !== undefined && expiresAt !== null
-  return { ms: isGiven ? parseExpiryMs(expiresAt) : undefined, warning: undefined }
+  return isGiven ? parseExpiryMs(expiresAt) : undefined
 }

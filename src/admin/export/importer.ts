@@ -76,12 +76,6 @@ export interface ImportCounts {
    * because `sort` and `cat` can change the order of the lines.
    */
   isCutOff: boolean
-  /**
-   * The number of entries whose `ttl` seems to be in seconds instead of milliseconds. `warnings` names the first such
-   * entry.
-   */
-  shortTtls: number
-  readonly warnings: string[]
   /** The error messages for the first few invalid lines. */
   readonly problems: string[]
 }
@@ -107,8 +101,6 @@ export class Importer {
     filtered: 0,
     badLines: 0,
     isCutOff: false,
-    shortTtls: 0,
-    warnings: [],
     problems: [],
   }
   readonly #client: Cache<RawValue>
@@ -203,8 +195,6 @@ export class Importer {
       this.counts.expired++
       return
     }
-    if (entry.warning !== undefined && this.counts.shortTtls++ === 0)
-      this.counts.warnings.push(`${this.#where(line)}: ${entry.warning}`)
     const target = into ?? named
     const cache = await this.#region(target, named)
     await this.#pace.admit(1)

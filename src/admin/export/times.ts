@@ -23,8 +23,7 @@ const PLAUSIBLE_MS_MIN = 31_536_000_000
  */
 const PLAUSIBLE_MS_MAX = 100_000_000_000_000
 const NANOSECONDS_MIN = PLAUSIBLE_MS_MAX * 1000
-/** A numeric time to live below this many milliseconds causes a warning, because it was probably meant as seconds. */
-const SHORT_TTL_MS = 100_000
+const YEAR_MS = 365 * 86_400_000
 
 /**
  * Parses an ISO 8601 time into milliseconds since the Unix epoch. A date without a time means midnight UTC.
@@ -73,26 +72,34 @@ export function parseExpiryMs(value: unknown): number {
   return ms
 }
 
-export interface ReadTtl {
-  /** The time in milliseconds, or undefined if the entry does not expire. */
-  readonly ms: number | undefined
-  /** A warning if the given value is probably a mistake. */
-  readonly warning: string | undefined
+/**
+ * Parses a time to live into milliseconds, or into undefined for an entry that does not expire. A number is refused,
+ * because the programs that write such files do not agree on its unit.
+ * @param value a duration with a unit, or `never`
+ */
+export function parseTtlMs(value: unknown, nowMs: number): number | undefined {
+  if (value === 'never') return undefined
+  const bare = typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value
+  if (typeof bare !== 'number') return parseWithUnitMs(value)
+  if (bare <= 0) throw serializationError(`"ttl" is ${bare}; omit it for an entry that does not expire`)
+  if (bare > nowMs - YEAR_MS && bare < nowMs + 5 * YEAR_MS)
+    throw serializationError(
+      `"ttl" is ${bare}, which seems to be a timestamp instead of a duration; use "expiresAt"`,
+    )
+  throw serializationError(
+    `"ttl" is ${bare}, which has no unit; write "${bare}s" for seconds, or "${bare}ms" for milliseconds`,
+  )
 }
 
-/** @param value a duration with a unit, milliseconds, or `never` */
-export function parseTtl(value: unknown, nowMs: number): ReadTtl {
-  if (value === 'never') return { ms: undefined, warning: undefined }
-  if (typeof value !== 'number') return { ms: parseDurationMs(value as string, '"ttl"'), warning: undefined }
-  if (value <= 0) throw serializationError(`"ttl" is ${value}; omit it for an entry that does not expire`)
-  const seconds = `"ttl" is ${value}, which is ${value / 1000} s: a number is milliseconds. For seconds write "${value}s"`
-  if (value < 1000) throw serializationError(`${seconds}, for milliseconds "${value}ms"`)
-  const yearMs = 365 * 86_400_000
-  if (value > nowMs - yearMs && value < nowMs + 5 * yearMs)
+/** Replaces the advice of `parseDurationMs`, which would recommend a number. */
+function parseWithUnitMs(value: unknown): number {
+  try {
+    return parseDurationMs(value as string)
+  } catch {
     throw serializationError(
-      `"ttl" is ${value}, which seems to be a timestamp instead of a duration; use "expiresAt"`,
+      `"ttl" is ${JSON.stringify(value)}; write a duration with a unit, such as "30s", "10m" or "7d", or "never"`,
     )
-  return { ms: parseDurationMs(value, '"ttl"'), warning: value < SHORT_TTL_MS ? seconds : undefined }
+  }
 }
 
 /** Normalizes a time zone offset such as `+01` or `+0100` to `+01:00`. */

@@ -1,6 +1,6 @@
 /**
- * Parses durations and sizes in command-line arguments. The syntax is the same as in cluster.yaml and the client's
- * options: a number with a unit (`30s`, `64mb`), or a bare number of milliseconds or bytes.
+ * Parses durations and sizes in command-line arguments. The syntax is the same as in the client's options:
+ * a number with a unit (`30s`, `64mb`), or a bare number of milliseconds or bytes.
  */
 
 import { InvalidArgumentError } from 'commander'

@@ -2,7 +2,7 @@
 
 import { CacheError, invalidArgument, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import { parseDurationMs } from '../../kernel/units.ts'
+import { parseDurationMs, refuseLikelySeconds } from '../../kernel/units.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import { rejectWithCallers } from '../calls/call-error.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
@@ -29,7 +29,10 @@ export function locking(core: ClientCore): Locking {
 }
 
 export function lock(calls: RegionCalls, key: string, rawOptions: LockOptions | undefined): Promise<Lock> {
-  return calls.enter('lock', key, rawOptions, (options) => acquire(calls, 'lock', key, options))
+  return calls.enter('lock', key, rawOptions, (options) => {
+    refuseLikelySeconds(options?.ttl, 'ttl')
+    return acquire(calls, 'lock', key, options)
+  })
 }
 
 export function tryLock(
@@ -40,6 +43,7 @@ export function tryLock(
   const { core, region } = calls
   return calls.enterSteps('tryLock', key, rawOptions, (options) => {
     checkKey(region, key)
+    refuseLikelySeconds(options?.ttl, 'ttl')
     return core.features
       .get(locking)
       .acquire('tryLock', { region, key }, settingsOf(core, { ...options, waitTimeout: 0 }))
@@ -58,6 +62,7 @@ export function withLock<T>(
   return calls.enter('withLock', key, rawOptions, (options) => {
     if (typeof run !== 'function')
       throw invalidArgument('withLock needs a function: withLock(key, (lock) => …)')
+    refuseLikelySeconds(options?.ttl, 'ttl')
     return holdLock(calls, key, run, options)
   })
 }

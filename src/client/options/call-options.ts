@@ -28,14 +28,7 @@ import {
 } from './methods.ts'
 
 /** One to fifteen minutes, an hour and a day. */
-const USUAL_SECONDS: ReadonlySet<unknown> = new Set([60, 120, 300, 600, 900, 3600, 86_400])
-/** No rate limit is meant to last less than 100 ms. */
-const SUSPECT_LIMIT_TIMES: ReadonlySet<unknown> = new Set([
-  ...USUAL_SECONDS,
-  ...[...Array(100).keys()].slice(1),
-])
-
-type BareDurations = Readonly<Partial<Record<'ttl' | 'window' | 'blockFor', unknown>>>
+const USUAL_SECONDS: ReadonlySet<number> = new Set([60, 120, 300, 600, 900, 3600, 86_400])
 
 const PARTIAL_CLEAR_ADVICE = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
 const PATTERN_ADVICE = 'the first argument for the pattern'
@@ -90,8 +83,8 @@ export class CallOptionsCheck {
       this.#handleUnknownOption(method, name, options)
     }
     if (isEmpty && !isOptionsObject(options)) return this.#handleNonOptions(method, options)
-    if (method === 'rateLimit' || typeof (options as BareDurations).ttl === 'number')
-      this.#warnOfSeconds(method, options)
+    const { ttl } = options as { readonly ttl?: unknown }
+    if (typeof ttl === 'number') this.#warnOfSeconds(method, ttl)
     checkSignal((options as { readonly signal?: unknown }).signal)
     return options
   }
@@ -100,17 +93,14 @@ export class CallOptionsCheck {
    * Warns of a number of milliseconds that is far more likely to mean seconds. It takes two such times to live in a row,
    * because a remaining time that the application passes on has such a value now and then.
    */
-  #warnOfSeconds(method: Method, options: BareDurations): void {
+  #warnOfSeconds(method: Method, ttl: number): void {
     if (!this.suspectsSeconds) return
-    const { ttl, blockFor } = options
     const isRepeated = this.#wasTtlSuspect
-    if (ttl !== undefined) this.#wasTtlSuspect = USUAL_SECONDS.has(ttl)
-    const name = method !== 'rateLimit' ? 'ttl' : SUSPECT_LIMIT_TIMES.has(blockFor) ? 'blockFor' : 'window'
-    const ms = options[name]
-    if (name === 'ttl' ? !(isRepeated && USUAL_SECONDS.has(ms)) : !SUSPECT_LIMIT_TIMES.has(ms)) return
+    this.#wasTtlSuspect = USUAL_SECONDS.has(ttl)
+    if (!isRepeated || !this.#wasTtlSuspect) return
     this.#warnings.warn(
-      `${method} takes ${name}: ${ms} as ${ms} milliseconds: write '${ms}s' for seconds, or '${ms}ms' if that is meant`,
-      `seconds ${name}`,
+      `${method} takes ttl: ${ttl} as ${ttl} milliseconds: write '${ttl}s' for seconds, or '${ttl}ms' if that is meant`,
+      'seconds ttl',
     )
   }
 

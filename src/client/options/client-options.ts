@@ -1,8 +1,8 @@
 /**
  * The options of `connect` and of calls, and their validation.
  *
- * Durations: a number is milliseconds, a string has a unit (`'250ms' '30s' '1h' '7d'`). A time to live is at least 1
- * ms; `'never'` or `Infinity` stores an entry that does not expire, regardless of the region's default.
+ * A time to live is a `Duration` of at least 1 ms. `'never'` or `Infinity` stores an entry that does not expire,
+ * regardless of the region's default.
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -16,7 +16,13 @@ import {
   shown,
   warnOfUnknown,
 } from '../../kernel/option-checks.ts'
-import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../kernel/units.ts'
+import {
+  type Bytes,
+  type Duration,
+  isTemporalDuration,
+  parseBytes,
+  parseDurationMs,
+} from '../../kernel/units.ts'
 import type { Durability, ReadKind } from '../../topology/topology.ts'
 import { DurabilityCode, ReadCode, TTL_MS_MAX } from '../../wire/operations.ts'
 import type { RetryPolicy } from '../calls/retry.ts'
@@ -465,7 +471,8 @@ export function checkCounterStep(step: number): number {
 
 /** Refuses wrong types early, because later error messages use `JSON.stringify`, which throws on a BigInt. */
 function checkDuration(value: Duration, optionName: string): Duration {
-  if (value === null || typeof value === 'number' || typeof value === 'string') return value
+  if (value === null || typeof value === 'number' || typeof value === 'string' || isTemporalDuration(value))
+    return value
   throw invalidArgument(
     `${optionName} is of type ${typeof value}; give milliseconds as a number, or a string such as '30s'`,
   )

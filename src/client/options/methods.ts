@@ -24,15 +24,22 @@ import type {
 export interface RateLimitOptions extends WriteOptions {
   /** The total cost that is allowed per window, as an integer of at least 1. */
   readonly limit: number
+  /** The length of the window, such as `'1m'`. A number is milliseconds, and must be a multiple of 1,000. */
   readonly window: Duration
-  /** How much of the limit this call consumes. Default 1. A cost of 0 only queries the limit. */
+  /**
+   * How much of the limit this call consumes. Default 1. A cost of 0 changes nothing, and asks whether a call of cost 1
+   * would be allowed.
+   */
   readonly cost?: number
   /**
    * With `'fixed'` (default), the first call begins a window. With `'sliding'`, no period as long as the window allows
    * more than `limit`. `'token-bucket'` allows a burst of `limit`, and refills evenly by `limit` per window.
    */
   readonly algorithm?: 'fixed' | 'sliding' | 'token-bucket'
-  /** After a call exceeds the limit, all calls are refused for this time. By default there is no additional block. */
+  /**
+   * After a call exceeds the limit, all calls are refused for this time. By default there is no additional block. A
+   * number must be a multiple of 1,000.
+   */
   readonly blockFor?: Duration
   /** What happens if the cluster cannot decide in time. Default `'throw'`. */
   readonly whenUnavailable?: 'allow' | 'deny' | 'throw'
@@ -57,7 +64,10 @@ export interface InvalidateTagsOptions extends CallOptions {
 }
 
 export interface TryLockOptions extends CallOptions {
-  /** The lock ends by itself after this time, unless it is extended. Default 10 s, at most 30 s. */
+  /**
+   * The lock ends by itself after this time, unless it is extended. Default 10 s, at most 30 s. A number is
+   * milliseconds, and must be a multiple of 1,000.
+   */
   readonly ttl?: Duration
 }
 

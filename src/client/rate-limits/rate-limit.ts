@@ -5,6 +5,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { integerIn, oneOf } from '../../kernel/option-checks.ts'
+import { refuseLikelySeconds } from '../../kernel/units.ts'
 import { LimitAlgorithm, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
@@ -94,6 +95,8 @@ export class RateLimitMutation extends Mutation {
     oneOf(whenUnavailable, 'whenUnavailable', ['allow', 'deny', 'throw'])
     this.#algorithm = ALGORITHMS[oneOf(algorithm, 'algorithm', ['fixed', 'sliding', 'token-bucket'])]
     this.#limit = integerIn(limit, 'limit', 1)
+    refuseLikelySeconds(options.window, 'window')
+    refuseLikelySeconds(options.blockFor, 'blockFor')
     this.#windowMs = parseSpanMs(options.window, 'window')
     this.#cost = integerIn(cost, 'cost', 0, limit)
     this.#blockMs = options.blockFor === undefined ? 0 : parseSpanMs(options.blockFor, 'blockFor')

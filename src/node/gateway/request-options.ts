@@ -76,9 +76,9 @@ export function rateLimitOptions(request: api.RateLimitRequest): RateLimitOption
     throw invalidArgument(`the algorithm ${request.algorithm} is unknown to this release`)
   return {
     limit,
-    window: windowMs,
+    window: `${windowMs}ms`,
     cost,
     algorithm,
-    ...(blockForMs === undefined ? {} : { blockFor: blockForMs }),
+    ...(blockForMs === undefined ? {} : { blockFor: `${blockForMs}ms` }),
   }
 }

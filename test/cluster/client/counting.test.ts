@@ -295,6 +295,18 @@ describe('rateLimit', () => {
     expect(await run(cache.has('r'))).toBe(false)
   })
 
+  it('refuses a call of cost 0 once the limit is used up, without counting it or beginning a block', async () => {
+    const { cluster, cache, run } = await open()
+    const call = (cost: number): Promise<unknown> =>
+      run(cache.rateLimit('r', { ...minute, cost, blockFor: '5m' }))
+    await call(2)
+    expect(await call(0)).toMatchObject({ allowed: true, remaining: 1 })
+    await call(1)
+    expect(await call(0)).toMatchObject({ allowed: false, remaining: 0, refused: 0 })
+    await cluster.time.advance('1m')
+    expect(await call(0)).toMatchObject({ allowed: true, remaining: 3 })
+  })
+
   it('allows or denies calls according to whenUnavailable while the cluster is down', async () => {
     const { cluster, cache, run } = await open()
     for (const node of cluster.nodes) cluster.killNode(node)
@@ -314,8 +326,8 @@ describe('rateLimit', () => {
     for (const options of [
       undefined,
       {},
-      { limit: 0, window: 1 },
-      { limit: 1.5, window: 1 },
+      { limit: 0, window: '1m' },
+      { limit: 1.5, window: '1m' },
       { limit: 1, window: 0 },
       { limit: 1, window: '1m', cost: -1 },
       { limit: 1, window: '1m', algorithm: 'leaky' },
@@ -334,7 +346,7 @@ describe('rateLimit', () => {
 
 describe('several rate limits on one key', () => {
   it.each([
-    { limit: 100, window: 100 },
+    { limit: 100, window: '100ms' },
     { limit: 100, window: '1h', algorithm: 'token-bucket' },
   ] as const)('a limit of 5 per hour is counted separately from the limit %j', async (general) => {
     const { cluster, cache, run } = await open()

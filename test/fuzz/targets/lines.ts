@@ -53,7 +53,7 @@ export const exportedLines: Target = target({
     if (line.kind !== 'entry') return line
     const { codec, bytes } = line.value
     const value = new RawValue(codec, new Uint8Array(bytes))
-    return { ...line, value, region: line.region ?? 'default', warning: undefined }
+    return { ...line, value, region: line.region ?? 'default' }
   },
   write: (line) => (line.kind === 'entry' ? bytesOfText(textOf(line)) : undefined),
 })

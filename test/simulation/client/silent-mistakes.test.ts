@@ -4,8 +4,10 @@
  */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { avro } from '../../../src/integrations/avro.ts'
+import type { Duration } from '../../../src/kernel/units.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 
 async function start(options?: ConnectOptions) {
@@ -126,15 +128,30 @@ it('set accepts the remaining time of an entry, also in its last millisecond', a
 
 it('the client warns once of a bare number that probably means seconds', async () => {
   const { cluster, cache, warnings } = await start()
-  for (const window of [60_000, '60ms'] as const)
-    await cluster.run(cache.rateLimit(`${window}`, { limit: 5, window }))
   for (const ttl of [61, 60, 59]) await cluster.run(cache.set('k', 1, { ttl }))
   expect(warnings).toEqual([])
-  for (let i = 0; i < 3; i++) {
-    await cluster.run(cache.rateLimit('login', { limit: 5, window: 60 }))
-    await cluster.run(cache.set('k', 1, { ttl: 3600 }))
-  }
-  expect(warnings).toEqual(["'60s'", "'3600s'"].map((text) => expect.stringContaining(text)))
+  for (let i = 0; i < 3; i++) await cluster.run(cache.set('k', 1, { ttl: 3600 }))
+  expect(warnings).toEqual([expect.stringContaining("'3600s'")])
+})
+
+it.each<[string, (cache: Cache, time: Duration) => Promise<unknown>]>([
+  ['window', (cache, window) => cache.rateLimit('r', { limit: 5, window, whenUnavailable: 'allow' })],
+  ['blockFor', (cache, blockFor) => cache.rateLimit('r', { limit: 5, window: '1m', blockFor })],
+  [
+    'window in a group',
+    async (cache, window) => cache.atomic().rateLimit('r', { limit: 5, window }).execute(),
+  ],
+  ['ttl of lock', async (cache, ttl) => (await cache.lock('l', { ttl })).release()],
+  ['ttl of tryLock', async (cache, ttl) => (await cache.tryLock('l', { ttl }))?.release()],
+  ['ttl of withLock', (cache, ttl) => cache.withLock('l', () => {}, { ttl })],
+])('a bare number must be a multiple of 1,000 as the %s', async (_, call) => {
+  const { cluster, cache } = await start()
+  for (const time of [30, 1800, 3600])
+    await expect(cluster.run(call(cache, time))).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringContaining(`write '${time}s' for seconds, or '${time}ms' for milliseconds`),
+    })
+  for (const time of [2000, '1800ms']) await cluster.run(call(cache, time))
 })
 
 it('getOrSet explains the order of its arguments', async () => {

@@ -181,7 +181,7 @@ export class LockingApplication {
   async #one(): Promise<void> {
     const { cache, random, host } = this.#ports
     const key = KEYS[integerBetween(random, 0, KEYS.length - 1)] as string
-    const ttl = integerBetween(random, 100, LOCK_TTL_MS)
+    const ttl = `${integerBetween(random, 100, LOCK_TTL_MS)}ms`
     const waitTimeout = integerBetween(random, 0, 4000)
     const workMs = uniform(random) ** 3 * 4000
     const dice = uniform(random)

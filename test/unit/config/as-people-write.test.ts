@@ -7,7 +7,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
-import { loadClusterConfig, parseClusterConfig } from '../../../src/config/load.ts'
+import { loadClusterConfig, parseClusterConfig, resolveClusterConfig } from '../../../src/config/load.ts'
 import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 const NODES = `nodes:
@@ -154,9 +154,47 @@ describe('a common YAML pitfall', () => {
       '4:25: regions.r.policy is "lfu"; allowed: lru, fifo, s3-fifo, w-tinylfu',
     ],
     ['a duration written as "5 min"', 'regions: { r: { ttl: 5 min } }', 'Write 5m'],
-    ['an ambiguous number such as 10.000', 'regions: { r: { ttl: 10.000 } }', 'Write 10000 or 10'],
+    ['an ambiguous number such as 10.000', 'regions: { r: { maxEntries: 10.000 } }', 'Write 10000 or 10'],
+    [
+      'a duration with a separator and no unit',
+      "regions: { r: { ttl: '1,800' } }",
+      'Write 1800s for seconds',
+    ],
   ])('gets a specific error message: %s', (_, text, said) => {
     expect(() => parse(NODES + text)).toThrow(said)
+  })
+})
+
+describe('a duration without a unit', () => {
+  it.each([
+    ['regions: { r: { ttl: 1800 } }', 1800],
+    ["regions: { r: { ttl: '1800' } }", 1800],
+    ['backup: { retention: 604_800 }', 604_800],
+    ['maintenance: { tasks: [{ type: cleanup, olderThan: 86400 }] }', 86_400],
+  ])('is refused in a file, with both spellings: %s', (text, number) => {
+    expect(() => parse(NODES + text)).toThrow(
+      `a duration needs a unit. Write ${number}s for seconds, or ${number}ms for milliseconds`,
+    )
+  })
+
+  it('is refused with the only spelling that is in range', () => {
+    expect(() => parse(`${NODES}limits: { timeoutMax: 30 }`)).toThrow(/Write 30s for seconds$/)
+    expect(() => parse(`${NODES}limits: { timeoutMax: 1500 }`)).toThrow(/Write 1500ms for milliseconds$/)
+  })
+
+  it('is refused if it comes from an environment variable', () => {
+    expect(() => parse(`${NODES}limits:\n  timeoutMax: \${PORT}`)).toThrow('a duration needs a unit')
+  })
+
+  it('is accepted if it is 0', () => {
+    expect(parse(`${NODES}regions: { r: { ttl: 0 } }`)).toEqual(
+      parse(`${NODES}regions: { r: { ttl: none } }`),
+    )
+  })
+
+  it('is milliseconds in a configuration object', () => {
+    const object = { nodes: [{ id: 'a', address: '127.0.0.1:7401' }], limits: { timeoutMax: 1500 } }
+    expect(resolveClusterConfig(object).limits.timeoutMaxMs).toBe(1500)
   })
 })
 
@@ -165,12 +203,6 @@ describe('suspicious configuration values', () => {
     expect(parse(`${NODES}memory: { limit: 2gb }`).warnings).toEqual([])
     expect(parse(`${NODES}memory: { limit: 3gb }`).warnings).toEqual([
       'c.yaml:4:18: memory.limit is 3072mb, but this machine or container has 2048mb: the system may kill the process before the limit is reached. Write 1536mb or less',
-    ])
-  })
-
-  it('a small time to live without a unit causes a warning, because seconds were probably meant', () => {
-    expect(parse(`${NODES}regions: { a: { ttl: 60 }, b: { ttl: 60s }, c: { ttl: none } }`).warnings).toEqual([
-      'c.yaml:4:22: regions.a.ttl is 60 milliseconds. Write 60s if you mean seconds',
     ])
   })
 

@@ -144,7 +144,7 @@ maintenance:
   it('may give durations and sizes with units', () => {
     const config = accepted(`
 replication: { replicaTimeout: 250ms, backlog: 16777216 }
-limits: { timeoutMax: 1500 }
+limits: { timeoutMax: 1500ms }
 regions:
   sessions: { size: 64MB, ttl: 1.5h, maxEntries: none }
 `)
@@ -260,13 +260,13 @@ describe('the error message for an invalid cluster configuration', () => {
       'a duration with an unknown unit',
       'replication: { replicaTimeout: 1sec }',
       '5:32',
-      'replication.replicaTimeout is "1sec"; allowed: a duration from 50ms to 60s, such as 250ms, 30s, 5m, 1h, 7d (a bare number is milliseconds)',
+      'replication.replicaTimeout is "1sec"; allowed: a duration from 50ms to 60s, such as 250ms, 30s, 5m, 1h, 7d',
     ],
     [
       'a negative duration',
       'limits:\n  timeoutMax: -1',
       '6:15',
-      'limits.timeoutMax is -1; allowed: a duration from 1s to 10m, such as 250ms, 30s, 5m, 1h, 7d (a bare number is milliseconds)',
+      'limits.timeoutMax is -1; allowed: a duration from 1s to 10m, such as 250ms, 30s, 5m, 1h, 7d',
     ],
     [
       'a size above the maximum',

@@ -111,8 +111,6 @@ async function runImport(options: ImportCommandOptions, transfer: Transfer): Pro
     const parts = rest.filter(([count]) => count > 0).map(([count, what]) => `, ${count} ${what}`)
     return `${entriesText(counts.stored)} ${verb}${parts.join('')}, in ${durationText(durationMs)}`
   })
-  for (const warning of counts.warnings) report(`warning: ${warning}`)
-  if (counts.shortTtls > 1) report(`warning: ${counts.shortTtls} entries have such a "ttl"`)
   for (const problem of counts.problems) report(problem)
   if (failure !== undefined) {
     report(failure.message)

@@ -229,7 +229,7 @@ class Invalidator implements PostgresInvalidator {
       // Use `tryLock` in a loop. Waiting in `lock` or running inside `withLock` would count as a call in progress, and
       // would block `close({ drain: true })`.
       for (; ; await sleep(systemScheduler, LOCK_STEP_MS, signal)) {
-        await using lock = await cache.tryLock(key, { ttl: LOCK_MS, signal })
+        await using lock = await cache.tryLock(key, { ttl: `${LOCK_MS}ms`, signal })
         if (lock !== undefined)
           return identity === (await outbox.identity()) ? await this.#poll(lock) : undefined
         // If the lock was refused although no process holds it, process the outbox without the lock. This happens for

@@ -321,14 +321,6 @@ describe('an import', () => {
     ])
   })
 
-  it('warns once about ttl values that look like seconds instead of milliseconds', async () => {
-    cluster = await createTestCluster({ nodes: 1 })
-    const text = '{"key":"a","value":1,"ttl":3600}\n{"key":"b","value":1,"ttl":7200}\n'
-    const counts = await runImport(importerOf(await rawClient()), text)
-    expect(counts).toMatchObject({ stored: 2, shortTtls: 2 })
-    expect(counts.warnings).toEqual([expect.stringMatching(/^dump\.jsonl:1: "ttl" is 3600, which is 3\.6 s/)])
-  })
-
   it('applies its prefix and region filters, and checks only once that each target region exists', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ name: 'default' }, { name: 'other' }] })
     const cache = await cluster.connect()

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { parseExpiryMs, parseTimeMs, parseTtl } from '../../../../src/admin/export/times.ts'
+import { parseExpiryMs, parseTimeMs, parseTtlMs } from '../../../../src/admin/export/times.ts'
 
 const NOW_MS = Date.UTC(2026, 11, 19)
 
@@ -68,21 +68,24 @@ describe('parseExpiryMs', () => {
   }
 })
 
-describe('parseTtl', () => {
-  it('accepts a duration with a unit, or a number of milliseconds', () => {
-    expect(parseTtl('1h', NOW_MS)).toEqual({ ms: 3_600_000, warning: undefined })
-    expect(parseTtl(3_600_000, NOW_MS)).toEqual({ ms: 3_600_000, warning: undefined })
-    expect(parseTtl('never', NOW_MS)).toEqual({ ms: undefined, warning: undefined })
+describe('parseTtlMs', () => {
+  it('accepts a duration with a unit, or never', () => {
+    expect(parseTtlMs('1h', NOW_MS)).toBe(3_600_000)
+    expect(parseTtlMs('never', NOW_MS)).toBeUndefined()
   })
 
-  it('warns or fails if a number seems to be in seconds', () => {
-    expect(parseTtl(3600, NOW_MS)).toEqual({
-      ms: 3600,
-      warning: expect.stringContaining('which is 3.6 s: a number is milliseconds. For seconds write "3600s"'),
-    })
-    expect(() => parseTtl(60, NOW_MS)).toThrow('For seconds write "60s", for milliseconds "60ms"')
-    expect(() => parseTtl(0, NOW_MS)).toThrow('omit it')
-    expect(() => parseTtl(NOW_MS + 60_000, NOW_MS)).toThrow('use "expiresAt"')
-    expect(() => parseTtl('60', NOW_MS)).toThrow('"ttl" is "60"')
+  it.each([60, 1800, '1800', 1_209_600, 3_600_000])('refuses %j, and shows it with both units', (ttl) => {
+    expect(() => parseTtlMs(ttl, NOW_MS)).toThrow(
+      `write "${ttl}s" for seconds, or "${ttl}ms" for milliseconds`,
+    )
+  })
+
+  it.each([
+    [0, 'omit it'],
+    [-1, 'omit it'],
+    [NOW_MS + 60_000, 'use "expiresAt"'],
+    ['soon', '"ttl" is "soon"; write a duration with a unit'],
+  ])('says what to write instead of %j', (ttl, advice) => {
+    expect(() => parseTtlMs(ttl, NOW_MS)).toThrow(advice)
   })
 })
