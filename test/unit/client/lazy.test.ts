@@ -131,7 +131,7 @@ describe('a client that connects in the background', () => {
 
   it('rejects invalid arguments before connecting, and rejects an unknown region after connecting', async () => {
     const { cache, time, failure, startCluster } = openLazyBench({ region: 'none' })
-    expect(await failure(cache.atomic().execute())).toMatchObject({ code: 'INVALID_ARGUMENT' })
+    expect(await failure(cache.set('k', 1, { ttl: -1 }))).toMatchObject({ code: 'INVALID_ARGUMENT' })
     expect(time.monotonicMs()).toBe(0)
     const call = failure(cache.get('k'))
     startCluster()
