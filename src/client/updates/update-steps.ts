@@ -32,6 +32,8 @@ import type { Draft, Original } from './draft.ts'
 
 /** A turn lasts twice as long as the attempt that has failed, and this much more for a pause of the process. */
 const TURN_MARGIN_MS = 20
+/** To use a turn, a group needs three round trips: the request for it, the read and the write. A fourth is the margin. */
+const ROUND_TRIPS_PER_TURN = 4
 
 export class UpdateSteps {
   readonly #calls: RegionCalls
@@ -43,6 +45,7 @@ export class UpdateSteps {
   readonly #entry: StoredEntry & { readonly tags: string[] }
   #place: PendingOperation | undefined
   #attemptBeganMs = 0
+  #writeBeganMs = 0
   #conflictCount = 0
   /** The token of the turn that the group holds, or 0. */
   #turn = 0
@@ -105,7 +108,7 @@ export class UpdateSteps {
   async write(draft: Draft, options: WriteOptions | undefined): Promise<Version | 'conflict' | undefined> {
     const { core, region, defaults } = this.#calls
     if (!draft.isChanged) {
-      if (this.#turn > 0) this.#requestTurn().catch(() => {})
+      this.giveUpTurn()
       return undefined
     }
     const mutation = new UpdateMutation(draft, this.#turn, options, defaults)
@@ -114,21 +117,31 @@ export class UpdateSteps {
       mutation.setValue(this.#services.values, core.valueBytesMax, core.copies)
     }
     mutation.entry = this.#entry
-    this.#turn = 0
+    this.#writeBeganMs = core.clock.exactMs()
     const call = new WriteCall(this.#services, region, this.#key, mutation, this.#deadline, 'update', false)
     if (this.#place !== undefined) call.continueWrite(this.#place)
     const outcome = await this.#calls.send(call, undefined)
+    this.#turn = 0
     if (outcome === false) return 'conflict'
     return outcome === true ? undefined : (outcome as Version)
   }
 
-  /** Resolves when the group should try again. */
-  async awaitTurn(): Promise<void> {
+  /** Resolves when the group should try again. @param signal fires when no call is left in the group */
+  async awaitTurn(signal: AbortSignal): Promise<void> {
     const { core } = this.#calls
     const attemptMs = core.clock.exactMs() - this.#attemptBeganMs
+    const readMs = this.#writeBeganMs - this.#attemptBeganMs
+    // The slower request may have waited for an earlier call or for a failover.
+    const roundTripMs = Math.min(readMs, attemptMs - readMs)
+    const lastChanceMs = this.#deadline.deadlineMs - ROUND_TRIPS_PER_TURN * roundTripMs
     this.#conflictCount++
     try {
-      this.#turn = await this.#requestTurn(Math.ceil(2 * attemptMs + TURN_MARGIN_MS))
+      this.#turn = await this.#requestTurn(
+        this.#deadline,
+        Math.ceil(2 * attemptMs + TURN_MARGIN_MS),
+        lastChanceMs,
+        signal,
+      )
     } catch (error) {
       if (!(error instanceof CacheError)) throw error
       if (error.code === 'TIMEOUT') throw this.#tooBusy(error)
@@ -137,7 +150,14 @@ export class UpdateSteps {
       const delayMs = (core.ports.random.uint32() / 2 ** 32) * attemptMs * Math.min(this.#conflictCount, 8)
       await new Promise<void>((resolve) => core.ports.scheduler.after(delayMs, resolve))
     }
-    if (core.clock.nowMs() >= this.#deadline.deadlineMs) throw this.#tooBusy()
+    // A write that times out has an unknown outcome, so a hopeless attempt is not begun.
+    if (core.clock.nowMs() >= (this.#turn > 0 ? this.#deadline.deadlineMs : lastChanceMs))
+      throw this.#tooBusy()
+  }
+
+  /** Passes on the turn that the group holds, if any. The request has its own deadline, as the group's may be over. */
+  giveUpTurn(): void {
+    if (this.#turn > 0) this.#requestTurn(this.#calls.core.deadline(undefined)).catch(() => {})
   }
 
   /** Lets the later calls on the key go on. */
@@ -145,23 +165,25 @@ export class UpdateSteps {
     this.#place?.end(outcome)
   }
 
-  /** Asks for a turn of this length, or gives up the turn that the group holds. */
-  #requestTurn(turnMs = 0): Promise<number> {
+  /** Asks for a turn of `turnMs` that begins by `lastChanceMs`, or gives up the turn that the group holds. */
+  #requestTurn(deadline: Deadline, turnMs = 0, lastChanceMs = 0, signal?: AbortSignal): Promise<number> {
     const { core, region } = this.#calls
-    const call = new DescribedCall(this.#deadline, {
+    const token = this.#turn
+    this.#turn = 0
+    const call = new DescribedCall(deadline, {
       operation: 'update',
       key: this.#key,
       opcode: Opcode.turn,
       region,
       at: this.#key,
       write: (w) => {
-        w.varint(this.#turn)
+        w.varint(token)
         w.varint(turnMs)
-        w.varint(Math.max(0, Math.ceil(this.#deadline.deadlineMs - core.clock.nowMs())))
+        w.varint(Math.max(0, Math.ceil(lastChanceMs - core.clock.nowMs())))
       },
       read: (r) => r.varint(),
     })
-    return this.#calls.send(call, undefined)
+    return this.#calls.send(call, signal && { signal })
   }
 
   #tooBusy(cause?: CacheError): CacheError {

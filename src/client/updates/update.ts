@@ -7,6 +7,7 @@
  * - A group holds one place in the order of the calls on its key. A call joins only while nothing follows that place.
  * - No caller gets a result before the group's write is confirmed, because the result may rest on the other changes.
  * - A group starts over only if a node has said that its condition failed. Any error ends it.
+ * - A group that has ended, or has no calls left, neither holds a turn nor waits for one.
  */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -82,6 +83,8 @@ class Group {
   readonly #deadline: Deadline
   readonly #steps: UpdateSteps
   readonly #members = new Set<Member>()
+  /** Ends the wait for a turn when all calls were aborted. Only a group that has lost needs it. */
+  #wait: AbortController | undefined
   #state: 'reading' | 'writing' | 'over' = 'reading'
 
   constructor(calls: RegionCalls, key: string, options: UpdateOptions | undefined) {
@@ -97,6 +100,7 @@ class Group {
     const lostMs = core.deadline(options).deadlineMs - this.#deadline.deadlineMs
     return (
       this.#state === 'reading' &&
+      this.#members.size > 0 &&
       this.#members.size < MEMBERS_MAX &&
       options?.durability === this.#options?.durability &&
       options?.replication === this.#options?.replication &&
@@ -124,7 +128,11 @@ class Group {
       }
       const member = { change, wishes, settle }
       const stopWatching =
-        signal && signals.watch(signal, (reason) => settle({ error: this.#aborted(reason) }))
+        signal &&
+        signals.watch(signal, (reason) => {
+          settle({ error: this.#aborted(reason) })
+          if (this.#members.size === 0) this.#wait?.abort()
+        })
       this.#members.add(member)
     })
   }
@@ -134,8 +142,13 @@ class Group {
     const { pending } = this.#calls.core
     pending.hold()
     try {
-      while (!(await this.#attempt())) await this.#steps.awaitTurn()
+      while (!(await this.#attempt())) {
+        this.#wait ??= new AbortController()
+        if (this.#members.size === 0) this.#wait.abort()
+        await this.#steps.awaitTurn(this.#wait.signal)
+      }
     } catch (error) {
+      this.#steps.giveUpTurn()
       this.#steps.leaveOrder(error)
       for (const { settle } of this.#members)
         settle({ error: this.#calls.failure(error, 'update', this.#key) })
