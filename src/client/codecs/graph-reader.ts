@@ -5,7 +5,8 @@
 
 import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
-import { type Node, Tag } from './value-graph.ts'
+import { builtInNamed } from './built-ins.ts'
+import { hiddenMembersOf, type Node, Tag } from './value-graph.ts'
 
 const ERROR_CLASSES: Readonly<Record<string, new (message: string) => Error>> = {
   EvalError,
@@ -81,12 +82,14 @@ class GraphReader {
       case Tag.set:
         for (let i = 1; i < node.length; i++) (container as Set<unknown>).add(this.#decodeMember(node[i]))
         return
-      case Tag.error: {
+      case Tag.error:
+      case Tag.suppressedError:
+      case Tag.domException: {
         const error = container as Error
         defineOwnProperty(error, 'stack', String(this.#decodeMember(node[3])), false)
         let at = 4
-        // The writer puts `cause` and `errors` first. They are restored as non-enumerable, as on built-in errors.
-        for (; at + 1 < node.length && (node[at] === 'cause' || node[at] === 'errors'); at += 2) {
+        const hiddenNames = hiddenMembersOf(node[0])
+        for (; at + 1 < node.length && hiddenNames.includes(node[at] as string); at += 2) {
           defineOwnProperty(error, node[at] as string, this.#decodeMember(node[at + 1]), false)
         }
         this.#fillMembers(error, node, at, true)
@@ -127,14 +130,18 @@ function makeEmpty(node: Node, table: readonly unknown[]): unknown {
       if (typeof node[3] === 'number') expression.lastIndex = node[3]
       return expression
     }
-    case Tag.error: {
+    case Tag.error:
+    case Tag.suppressedError:
+    case Tag.domException: {
       const name = textOf(node[1], table)
-      const message = textOf(node[2], table)
-      if (name === 'AggregateError') return new AggregateError([], message)
-      const ErrorClass = Object.hasOwn(ERROR_CLASSES, name) ? ERROR_CLASSES[name] : undefined
-      const error = ErrorClass === undefined ? new Error(message) : new ErrorClass(message)
+      const error = makeError(node[0], name, textOf(node[2], table))
       if (error.name !== name) defineOwnProperty(error, 'name', name, false)
       return error
+    }
+    case Tag.builtIn: {
+      const builtIn = builtInNamed(node[1])
+      if (builtIn === undefined) throw malformedError()
+      return builtIn.create(node.slice(2))
     }
     case Tag.negativeZero:
       return -0
@@ -147,6 +154,14 @@ function makeEmpty(node: Node, table: readonly unknown[]): unknown {
     default:
       throw malformedError()
   }
+}
+
+function makeError(tag: unknown, name: string, message: string): Error {
+  if (tag === Tag.suppressedError) return new SuppressedError(undefined, undefined, message)
+  if (tag === Tag.domException) return new DOMException(message, name)
+  if (name === 'AggregateError') return new AggregateError([], message)
+  const ErrorClass = Object.hasOwn(ERROR_CLASSES, name) ? ERROR_CLASSES[name] : undefined
+  return ErrorClass === undefined ? new Error(message) : new ErrorClass(message)
 }
 
 /** Decodes a string member, which is either the string itself, or a reference to a string node. */

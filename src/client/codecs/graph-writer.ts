@@ -1,16 +1,19 @@
 /**
  * Encodes as a graph (value-graph.ts) what plain MessagePack cannot represent: Map, Set, RegExp, Error, ArrayBuffer,
- * DataView, −0, strings with lone surrogates, sparse arrays, `__proto__` members, shared references, cycles, and
- * objects of another realm. It does not recurse, so depth costs no stack.
+ * DataView, −0, strings with lone surrogates, sparse arrays, `__proto__` members, shared references, cycles, the
+ * classes of built-ins.ts, and objects of another realm. It does not recurse, so depth costs no stack.
  *
  * Instances of other classes are written as the result of their `toJSON`, or else as their own enumerable members.
- * Functions, symbols and objects whose content would be lost are refused, with their path in the error.
+ * Functions, symbols and objects whose content or getters would be lost are refused, with their path in the error.
  */
 
 import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
+import { type BuiltIn, builtInOf } from './built-ins.ts'
+import { LostGetters } from './lost-getters.ts'
 import { isLeafObject, isNegativeZero, isRegExpMatch, isWellFormed } from './plain-value.ts'
 import {
+  getterRefusalOf,
   imitationRefusalOf,
   opaqueRefusalOf,
   pathStepTo,
@@ -18,14 +21,14 @@ import {
   unconditionalRefusalOf,
   unstorableError,
 } from './unstorable.ts'
-import { type Form, formOf, isArrayPrototype, toBuiltInLeaf } from './value-form.ts'
-import { type Node, Tag } from './value-graph.ts'
+import { type Form, formOf, isArrayPrototype, isErrorOfClass, toBuiltInLeaf } from './value-form.ts'
+import { hiddenMembersOf, type Node, Tag } from './value-graph.ts'
 
 /** The most holes in one sparse array. Each hole is written out, so more would take too much memory. */
 const HOLES_MAX = 1_000_000
 const BYTE_ORDER_MARK = 0xfeff
-/** The members of an error that `#fillError` writes separately from its enumerable members. */
-const ERROR_MEMBERS: ReadonlySet<string> = new Set(['name', 'message', 'stack', 'cause', 'errors'])
+/** The members with which the node of an error begins. */
+const ERROR_TEXTS: readonly string[] = ['name', 'message', 'stack']
 
 /** The parent of a node, for the path in an error message. Node 0 is the value itself. */
 interface Origin {
@@ -59,6 +62,7 @@ class GraphWriter {
   /** The JavaScript value from which each node is filled. */
   readonly #sources: unknown[] = [undefined]
   readonly #origins: Origin[] = [{ parent: -1, step: 'the value' }]
+  readonly #lostGetters = new LostGetters()
 
   write(value: unknown): unknown[] {
     this.#table[0] = this.#encodeMember(value, 0, '')
@@ -118,9 +122,11 @@ class GraphWriter {
     const form = formOf(value)
     if (form === 'boxed') return value.valueOf()
     if (form === 'leaf') throw this.#refusalError(imitationRefusalOf(value), parent, pathStep)
-    if (form !== 'instance') return value
-    const leaf = toBuiltInLeaf(value)
-    if (leaf !== undefined) return leaf
+    const builtInForm = form === 'instance' ? toBuiltInLeaf(value) : value
+    if (builtInForm !== undefined) {
+      this.#throwIfRefused(getterRefusalOf(value, form, this.#lostGetters), parent, pathStep)
+      return builtInForm
+    }
     this.#throwIfRefused(unconditionalRefusalOf(value), parent, pathStep)
     const { toJSON } = value as { toJSON?: unknown }
     const replacement: unknown = typeof toJSON === 'function' ? toJSON.call(value, '') : value
@@ -130,6 +136,8 @@ class GraphWriter {
     if (replacementForm === 'instance') {
       this.#throwIfRefused(opaqueRefusalOf(replacement), parent, pathStep)
     }
+    if (replacementForm !== 'leaf')
+      this.#throwIfRefused(getterRefusalOf(replacement, replacementForm, this.#lostGetters), parent, pathStep)
     return replacement
   }
 
@@ -182,6 +190,13 @@ class GraphWriter {
         node.push(Tag.dataView, Buffer.from(buffer, byteOffset, byteLength))
         break
       }
+      case 'builtIn': {
+        const { name, partsOf } = builtInOf(value) as BuiltIn
+        node.push(Tag.builtIn, name, ...partsOf(value))
+        // The names of a typed array are its indexes.
+        if (ArrayBuffer.isView(value)) return
+        break
+      }
       default:
         node.push(Tag.object)
         this.#fillMembers(node, value as Members, nodeIndex, Object.keys(value))
@@ -218,19 +233,19 @@ class GraphWriter {
   }
 
   #fillError(node: Node, error: Error, nodeIndex: number): void {
-    node.push(Tag.error)
-    for (const name of ['name', 'message', 'stack'] as const) {
-      node.push(this.#encodeMember(String(error[name] ?? ''), nodeIndex, `.${name}`))
-    }
+    const tag = errorTagOf(error)
+    node.push(tag)
     const members = error as unknown as Members // errors may have any own members
+    for (const name of ERROR_TEXTS) {
+      node.push(this.#encodeMember(String(members[name] ?? ''), nodeIndex, `.${name}`))
+    }
     const enumerable = Object.keys(error)
-    // The reader makes `cause` and `errors` non-enumerable if they come first, as they are on most errors.
-    const leadingNames = ['cause', 'errors'].filter((name) => Object.hasOwn(error, name))
+    // The reader makes members such as `cause` non-enumerable if they come first, as they are on most errors.
+    const leadingNames = hiddenMembersOf(tag).filter((name) => Object.hasOwn(error, name))
     this.#fillMembers(node, members, nodeIndex, leadingNames)
-    const others = enumerable.filter((name) => !ERROR_MEMBERS.has(name))
+    const others = enumerable.filter((name) => !ERROR_TEXTS.includes(name) && !leadingNames.includes(name))
     this.#fillMembers(node, members, nodeIndex, others)
-    // If `cause` and `errors` were enumerable, they are repeated as named members, which the reader defines as
-    // enumerable.
+    // Leading members that were enumerable are repeated as named members, which the reader defines as enumerable.
     const repeatedNames = leadingNames.filter((name) => enumerable.includes(name))
     if (repeatedNames.length > 0)
       this.#addNode(new NamedMembers(nodeIndex, members, repeatedNames), nodeIndex, '')
@@ -289,6 +304,11 @@ class GraphWriter {
  */
 function isLeaf(value: object): boolean {
   return isLeafObject(value) && (ArrayBuffer.isView(value) || types.isDate(value))
+}
+
+function errorTagOf(error: Error): number {
+  if (isErrorOfClass(error, 'DOMException')) return Tag.domException
+  return isErrorOfClass(error, 'SuppressedError') ? Tag.suppressedError : Tag.error
 }
 
 function refusalWithDefaultAdvice(what: string): Refusal {

@@ -8,12 +8,14 @@
  * - it has own members that are hidden (symbols, or not enumerable),
  * - its class is iterable, has private fields, or is built into the JavaScript engine or an addon.
  *
- * Any other instance without members is really empty, such as one of `class Empty {}`, and is accepted.
+ * Any other instance without members is really empty, such as one of `class Empty {}`, and is accepted. An object
+ * that would lose a getter is refused even if it has members (lost-getters.ts).
  */
 
 import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
-import { classOf, isNative, prototypesOf } from './value-form.ts'
+import type { LostGetters } from './lost-getters.ts'
+import { classOf, type Form, isNative, prototypesOf } from './value-form.ts'
 
 export interface Refusal {
   /** The kind of object for the error message, with its article, such as `a Response`. */
@@ -50,6 +52,21 @@ export function opaqueRefusalOf(value: object): Refusal | undefined {
   return isOpaque(value) ? { what: kindWithArticle(value), advice: adviceFor(value) } : undefined
 }
 
+/** Returns a refusal if the object would lose one of its getters. */
+export function getterRefusalOf(value: object, form: Form, lostGetters: LostGetters): Refusal | undefined {
+  const name = lostGetters.find(value, form)
+  if (name === undefined) return undefined
+  // The `toJSON` of an error or a collection is not called.
+  const advice =
+    form === 'instance' ? 'store plain data, or give its class a toJSON method' : 'store plain data'
+  return { what: `${kindWithArticle(value)} with the getter ${name}`, advice }
+}
+
+/** Returns the refusal for an object whose content JSON cannot hold. */
+export function notJsonRefusalOf(value: object): Refusal {
+  return { what: kindWithArticle(value), advice: 'convert it to JSON data, or use the msgpack serializer' }
+}
+
 /** Builds the error for a refusal. @param path where the object is, such as `the value.user.photo` */
 export function unstorableError(path: string, { what, advice }: Refusal): CacheError {
   return new CacheError('SERIALIZATION', `${path} is ${what}, which can't be stored: ${advice}`)
@@ -61,7 +78,7 @@ export function pathStepTo(key: string): string {
 }
 
 function isOpaque(value: object): boolean {
-  // The supported typed arrays never get here, so any typed array here is of a kind that the format lacks.
+  // The supported typed arrays never get here, so any typed array here would come back as an object.
   const hasStringTag = Symbol.toStringTag in value
   if (hasStringTag && (types.isTypedArray(value) || prototypesOf(value).some(isBuiltInPrototype))) return true
   if (Object.keys(value).length > 0) return isStream(value)

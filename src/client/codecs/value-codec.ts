@@ -19,7 +19,9 @@ import type { RegionHandle } from '../calls/target.ts'
 import { asBuffer, copyToBuffer } from './buffers.ts'
 import { compress, decompress, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
+import { fromJson, toJson } from './json.ts'
 import { KeyFetchNeeded } from './late-value.ts'
+import { LostGetters } from './lost-getters.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject } from './plain-value.ts'
 import { releaseIfLarge } from './release.ts'
@@ -280,7 +282,7 @@ export class ValueCodec implements ByteRange {
       return
     }
     if (ArrayBuffer.isView(value)) {
-      const bytes = isLeafObject(value) ? value : toBuiltInLeaf(value)
+      const bytes = isLeafObject(value) ? value : toLeafWithoutLoss(value)
       if (types.isUint8Array(bytes)) {
         this.#setResult(Buffer.isBuffer(bytes) ? Codec.bytes | BUFFER_BIT : Codec.bytes, bytes)
         return
@@ -291,7 +293,9 @@ export class ValueCodec implements ByteRange {
       // Set the codec afterwards, because a getter of the value may have used this object to encode another value.
       this.codec = Codec.msgpack
     } else if (serializer === 'json') {
-      this.#setResult(Codec.json, encodeJson(value))
+      // `JSON.stringify` escapes lone surrogates, so UTF-8 can always hold its text.
+      this.#msgpack.encodeText(toJson(value), this)
+      this.codec = Codec.json
     } else {
       this.#setResult(Codec.custom, encodeCustom(serializer, value))
     }
@@ -331,7 +335,7 @@ export class ValueCodec implements ByteRange {
           throw new CacheError('SERIALIZATION', 'a counter is not eight bytes long')
         return this.#reader.reset(bytes, start, end).float64()
       case Codec.json:
-        return decodeJson(decodeText(asBuffer(bytes), start, end))
+        return fromJson(decodeText(asBuffer(bytes), start, end))
       case Codec.custom: {
         // Copy bytes that are not owned, because a serializer may keep referring to them, as `v8.deserialize` does.
         const view = bytes.subarray(start, end)
@@ -369,28 +373,9 @@ export function unpooledCopy(bytes: Uint8Array): Buffer {
   return copy
 }
 
-function encodeJson(value: unknown): Uint8Array {
-  let text: string | undefined
-  try {
-    text = JSON.stringify(value)
-  } catch (cause) {
-    throw new CacheError('SERIALIZATION', `the value has no JSON form: ${String(cause)}`, { cause })
-  }
-  if (text === undefined) {
-    throw new CacheError(
-      'SERIALIZATION',
-      `${typeof value} has no JSON form: store null, or use the msgpack serializer`,
-    )
-  }
-  return Buffer.from(text, 'utf8')
-}
-
-function decodeJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch (cause) {
-    throw new CacheError('SERIALIZATION', 'a stored value is not valid JSON', { cause })
-  }
+/** Converts a typed array of a subclass or another realm. Returns undefined if the serializer has to store or refuse it. */
+function toLeafWithoutLoss(view: ArrayBufferView): object | undefined {
+  return new LostGetters().find(view, 'instance') === undefined ? toBuiltInLeaf(view) : undefined
 }
 
 function encodeCustom(serializer: Serializer, value: unknown): Uint8Array {

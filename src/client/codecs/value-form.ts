@@ -6,10 +6,12 @@
  */
 
 import { types } from 'node:util'
+import { builtInOf } from './built-ins.ts'
 
 /**
  * The kinds of object. A `record` is a plain object. A `leaf` is a Date, Buffer or typed array. `boxed` is a wrapped
- * primitive such as `new String('a')`. An `instance` is an object of any other class.
+ * primitive such as `new String('a')`. A `builtIn` has a class of built-ins.ts. An `instance` is an object of any other
+ * class.
  */
 export type Form =
   | 'array'
@@ -22,6 +24,7 @@ export type Form =
   | 'dataView'
   | 'leaf'
   | 'boxed'
+  | 'builtIn'
   | 'instance'
 
 type TypedArrayClass = new (buffer: ArrayBufferLike, byteOffset: number, length: number) => NodeJS.TypedArray
@@ -81,7 +84,7 @@ function formByInspection(value: object): Form {
   if (types.isArrayBuffer(value)) return 'arrayBuffer'
   if (types.isDataView(value)) return 'dataView'
   if (types.isBoxedPrimitive(value)) return 'boxed'
-  return 'instance'
+  return builtInOf(value) === undefined ? 'instance' : 'builtIn'
 }
 
 /** Whether this is the `Object.prototype` of any realm. */
@@ -101,6 +104,11 @@ function isError(value: object): boolean {
     const ctor = classOf(prototype)
     return ctor?.name === 'Error' && isNative(ctor)
   })
+}
+
+/** Whether the error is an instance of the built-in class with this name, in any realm. */
+export function isErrorOfClass(error: object, name: 'DOMException' | 'SuppressedError'): boolean {
+  return prototypesOf(error).some((prototype) => classOf(prototype)?.name === name)
 }
 
 /**

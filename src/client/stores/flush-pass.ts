@@ -10,7 +10,6 @@
  *   because it then ignores outdated writes.
  */
 
-import { isDeepStrictEqual } from 'node:util'
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { compareVersions, type Version } from '../../kernel/ids.ts'
 import { uniform } from '../../kernel/random.ts'
@@ -18,6 +17,7 @@ import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { RECORD_STATES, SettleMode } from '../../wire/pending.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { isSameValue } from '../codecs/same-value.ts'
 import {
   type PendingRecord,
   type PendingRecords,
@@ -324,9 +324,7 @@ export class FlushPass {
     const rejection = rejections.get(key)
     if (rejection === undefined) {
       const isCachedValueCorrect =
-        link.table === undefined ||
-        this.#mode === 'through' ||
-        isDeepStrictEqual(rowsReadBack.get(key), row.value)
+        link.table === undefined || this.#mode === 'through' || isSameValue(rowsReadBack.get(key), row.value)
       return { record, mode: isCachedValueCorrect ? SettleMode.stored : SettleMode.drop, of: 'write' }
     }
     const isTemporary = rejection instanceof TemporaryRefusal && this.#mode === 'behind'

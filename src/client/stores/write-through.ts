@@ -11,7 +11,6 @@
  *   have stored the row.
  */
 
-import { isDeepStrictEqual } from 'node:util'
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
@@ -21,6 +20,7 @@ import type { WriteOutcome } from '../calls/mutation.ts'
 import type { SetResult } from '../calls/shown-entry.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import type { RawValue } from '../codecs/raw-value.ts'
+import { isSameValue } from '../codecs/same-value.ts'
 import { INLINE_SET_BYTES_MAX } from '../operations/set.ts'
 import type { SetOptions, VersionCondition } from '../options/client-options.ts'
 import { type FlushParts, rejectedError } from './flush-pass.ts'
@@ -93,7 +93,7 @@ export async function writeThrough(
     })
     rejection = rejections.get(key)
     if (rejection !== undefined) settleOutcome = await settle(SettleMode.drop, { version })
-    else if (link.table === undefined || isDeepStrictEqual(rowsReadBack.get(key), row))
+    else if (link.table === undefined || isSameValue(rowsReadBack.get(key), row))
       settleOutcome = await settle(SettleMode.cached)
     else settleOutcome = await settleWithTableRow(rowsReadBack.get(key), parts, write, settle)
   } catch (error) {

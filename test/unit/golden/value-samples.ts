@@ -19,6 +19,11 @@ const failure = new RangeError('too far')
 // Replaces the stack trace, which would contain the path of this checkout.
 failure.stack = 'RangeError: too far'
 
+const suppressed = new SuppressedError(1, 2, 'both failed')
+suppressed.stack = 'SuppressedError: both failed'
+const aborted = new DOMException('too late', 'AbortError')
+aborted.stack = 'AbortError: too late'
+
 const VALUES: Readonly<Record<string, unknown>> = {
   null: null,
   undefined: undefined,
@@ -51,6 +56,13 @@ const VALUES: Readonly<Record<string, unknown>> = {
   'two references': [shared, shared],
   packed: 'a'.repeat(2000),
   match: 'ab'.match(/(?<first>a)/),
+  instant: Temporal.Instant.fromEpochMilliseconds(AT_MS),
+  'zoned time': Temporal.Instant.fromEpochMilliseconds(AT_MS).toZonedDateTimeISO('Europe/Zurich'),
+  duration: Temporal.Duration.from({ days: 1, milliseconds: 1500 }),
+  URL: new URL('http://localhost/a?b'),
+  'half floats': Float16Array.of(1.5, -2),
+  'suppressed error': suppressed,
+  'DOM exception': aborted,
 }
 
 type Serializing = 'msgpack' | 'json' | Serializer

@@ -100,14 +100,14 @@ const REFUSED: readonly (readonly [what: string, advice: string, value: unknown]
 class Point {
   readonly x = 1
   readonly #secret = 2
-  get sum(): number {
+  sum(): number {
     return this.x + this.#secret
   }
 }
 class Empty {}
 class Optional {
   declare name?: string
-  get isNamed(): boolean {
+  isNamed(): boolean {
     return this.name !== undefined
   }
 }
@@ -135,7 +135,6 @@ const STORED: readonly (readonly [name: string, value: unknown, expected: unknow
   ['a class instance that emits events', new Store(), { items: [1] }],
   ['the result of parsing an empty query string', parse(''), {}],
   ['a parsed query string', parse('a=1'), { a: '1' }],
-  ['a URL', new URL('http://a/b'), 'http://a/b'],
   ['the result of toJSON', new Money(), 5],
   ['boxed values', [new String('a'), new Number(1), new Boolean(false), Object(5n)], ['a', 1, false, 5n]],
   ['an instance of a Date subclass', new Day(5), new Date(5)],
@@ -165,8 +164,8 @@ describe('encoding an object', () => {
     deepStrictEqual(roundTrip(value), expected)
   })
 
-  it('refuses a server object, and names one of its properties that is a function', () => {
-    expect(() => roundTrip(createServer())).toThrowError(/^the value\.[\w.]+ is a function/)
+  it('refuses a server object, and names one of its getters', () => {
+    expect(() => roundTrip(createServer())).toThrowError('the value is a Server with the getter listening')
     expect(roundTrip(Object.assign(new EventEmitter(), { a: 1 }))).toMatchObject({ a: 1 })
   })
 

@@ -166,7 +166,6 @@ describe('the value codec', () => {
       }
     }
     expect(roundTrip({ price: new Money(5) })).toEqual({ price: { cents: 5 } })
-    expect(roundTrip({ at: new URL('http://a/b') })).toEqual({ at: 'http://a/b' })
   })
 
   it('refuses a value that cannot be stored, and reports the path of the offending part', () => {
