@@ -44,10 +44,10 @@ import type { ClientMetrics } from './observing/client-meter.ts'
 import { Atomic } from './operations/atomic.ts'
 import { Batch } from './operations/batch.ts'
 import { type Count, CountMutation, IncrementMutation } from './operations/counters.ts'
-import { DeleteMutation } from './operations/delete.ts'
+import { DeleteMutation, StorelessDeleteMutation } from './operations/delete.ts'
 import type { Entry } from './operations/entry.ts'
 import { setMany } from './operations/many-entries.ts'
-import { deleteMany, getMany } from './operations/many-keys.ts'
+import { deleteMany, evictMany, getMany } from './operations/many-keys.ts'
 import { getTimed, getWithoutOptions, read, withFallback } from './operations/reads.ts'
 import { changeAndReturn } from './operations/returned-values.ts'
 import { setMutation } from './operations/set.ts'
@@ -214,7 +214,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
     if (this.#storedRegion !== undefined) return this.#storedRegion.delete(key, options)
     return write(this.#calls, 'delete', key, options, (checkedOptions) => {
-      const mutation = new DeleteMutation(checkedOptions, this.#calls.defaults)
+      const mutation = new StorelessDeleteMutation(this.#calls.region, checkedOptions, this.#calls.defaults)
       mutation.setCondition(checkedOptions?.when)
       mutation.setMode(checkedOptions?.mode)
       return mutation
@@ -320,7 +320,14 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   evict(key: string, options?: WriteOptions): Promise<boolean> {
-    return this.#storedRegion?.evict(key, options) ?? this.delete(key, options)
+    if (this.#storedRegion !== undefined) return this.#storedRegion.evict(key, options)
+    return write(
+      this.#calls,
+      'evict',
+      key,
+      options,
+      (checkedOptions) => new DeleteMutation(checkedOptions, this.#calls.defaults),
+    ) as Promise<boolean>
   }
 
   flush(): Promise<void> {
@@ -481,6 +488,18 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   /** For tools: the locks of this region. */
   get locks(): LockInspector {
     return new LockInspector(this.#calls)
+  }
+
+  /** For integrations: the option `keyPrefix` of `connect`. */
+  get keyPrefix(): string {
+    return this.#calls.region.prefix
+  }
+
+  /** For tools, on a region that was opened without a store: evicts the keys, and returns how many had an entry. */
+  evictMany(keys: readonly string[], options?: WriteOptions): Promise<number> {
+    return this.#calls.enterSteps('mdelete', undefined, options, (checkedOptions) =>
+      evictMany(this.#calls, keys, checkedOptions),
+    )
   }
 
   /** For tools: the writes of this region that its database does not have yet. */

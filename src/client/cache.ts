@@ -142,6 +142,12 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /** Deletes the entry and returns whether there was one. With `when`, deletes only that version. */
   delete(key: string, options?: DeleteOptions): Promise<boolean>
   /**
+   * Drops the cached copy of a row, so that the next read loads it. The row and a pending write stay as they are. The
+   * caller does not need the region's store. In a region without a database, this is the same as `delete`.
+   * @returns whether there was a copy
+   */
+  evict(key: string, options?: WriteOptions): Promise<boolean>
+  /**
    * Sets the remaining time to live, counted from now; `'never'` removes the expiry. Returns whether there was an
    * entry.
    */
@@ -332,9 +338,4 @@ export interface StoredCache<V = unknown> extends Cache<V> {
    * if the store fails, or has refused a row that is still pending.
    */
   flush(): Promise<void>
-  /**
-   * Drops the cached copy, so that the next read loads the row. The row and a pending write stay as they are.
-   * @returns whether there was a copy
-   */
-  evict(key: string, options?: WriteOptions): Promise<boolean>
 }

@@ -15,7 +15,7 @@ import { mayUseNearCache, stalenessOf } from '../near-caches/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
 import { Scan } from '../searches/scan.ts'
 import { allAnswers } from '../searches/search.ts'
-import { DeleteMutation } from './delete.ts'
+import { DeleteMutation, StorelessDeleteMutation } from './delete.ts'
 
 export function getMany(
   calls: RegionCalls,
@@ -53,20 +53,40 @@ async function getInPortions(
   return values
 }
 
-/**
- * Deletes the keys and resolves to the number of deleted entries. On failure, the error's `done` has that number.
- * @param isScan whether the keys come straight from a scan. They can then be collected into portions, because the
- * application cannot see when each is taken.
- */
-export async function deleteMany(
+/** Deletes the keys and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
+export function deleteMany(
   calls: RegionCalls,
   keys: Iterable<string> | AsyncIterable<string>,
   options: WriteOptions | undefined,
-  isScan: boolean = keys instanceof Scan,
+): Promise<number> {
+  const createMutation = (): DeleteMutation =>
+    new StorelessDeleteMutation(calls.region, options, calls.defaults)
+  return removeEach(calls, keys, options, keys instanceof Scan, createMutation)
+}
+
+/** Like `deleteMany`, but also drops cached copies of rows. `keys` is an array, or comes straight from a scan. */
+export function evictMany(
+  calls: RegionCalls,
+  keys: readonly string[] | AsyncIterable<string>,
+  options: WriteOptions | undefined,
+): Promise<number> {
+  return removeEach(calls, keys, options, true, () => new DeleteMutation(options, calls.defaults))
+}
+
+/**
+ * @param isScan whether the keys of an asynchronous list come straight from a scan. They can then be collected into
+ * portions, because the application cannot see when each is taken.
+ */
+async function removeEach(
+  calls: RegionCalls,
+  keys: Iterable<string> | AsyncIterable<string>,
+  options: WriteOptions | undefined,
+  isScan: boolean,
+  createMutation: () => DeleteMutation,
 ): Promise<number> {
   let deletedCount = 0
   const send = async (portion: readonly string[]): Promise<KeyResults<never>> => {
-    const items = portion.map((key) => new ManyWritesItem(key, new DeleteMutation(options, calls.defaults)))
+    const items = portion.map((key) => new ManyWritesItem(key, createMutation()))
     await writeItems(calls, items, options)
     let failure: CacheError | undefined
     for (const { key, outcome } of items) {

@@ -8,7 +8,7 @@ import { ignoredArguments, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { sendWrite } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
-import { deleteMany } from '../operations/many-keys.ts'
+import { evictMany } from '../operations/many-keys.ts'
 import { clearAtOtherSites } from '../operations/whole-region.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { sendsToOtherSites } from '../sites/site-call.ts'
@@ -56,12 +56,12 @@ export async function deleteMatching(
     // A scan misses keys that only other sites (linked clusters) hold. So those sites remove every key that begins with
     // the literal start of the pattern (X1).
     const { prefix, isWhole } = literalStart(glob)
-    if (isWhole) deletedCount = await deleteMany(calls, [prefix], options)
+    if (isWhole) deletedCount = await evictMany(calls, [prefix], options)
     else await clearAtOtherSites(calls, prefix, options)
   }
   const pattern = encodePattern(calls.region.prefix, glob)
   const overtakenCount = await invalidateAfterWrites(calls, { pattern }, options, async () => {
-    deletedCount += await deleteMany(calls, keysToDelete(calls, glob), options, true)
+    deletedCount += await evictMany(calls, keysToDelete(calls, glob), options)
     return undefined
   })
   return deletedCount + overtakenCount

@@ -328,10 +328,10 @@ export class StoredRegion {
     const { core, region } = this.#calls
     const { flusher } = this.#store
     const mode = region.record(core.router.topology).write
-    if (cacheDeletion !== undefined && (method === 'evict' || cacheDeletion.isStale || mode === undefined))
-      return undefined
+    if (cacheDeletion !== undefined && (method === 'evict' || cacheDeletion.isStale)) return undefined
     if (core.status.state === 'closed') throw new CacheError('CLOSED', 'the client is closed')
-    if (mode === undefined || flusher === undefined) throw notWritableError(region.name, mode)
+    if (mode === undefined || flusher === undefined)
+      throw notWritableError(region.name, mode, cacheDeletion !== undefined)
     // Refuse a key that would be hashed, because a flush could not recover the key from its hash.
     if (region.hashesLongKeys) checkKey(this.#store.calls.region, key)
     return { mode, flusher }
@@ -453,10 +453,13 @@ function callOptionsOf(options: SetOptions | undefined): CallOptions | undefined
   return options && { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) }
 }
 
-function notWritableError(name: string, mode: WriteMode | undefined): CacheError {
+function notWritableError(name: string, mode: WriteMode | undefined, isDeletion: boolean): CacheError {
+  const alternative = isDeletion
+    ? 'drop the cached copy with evict'
+    : `cache the value with cache.region('${name}').set`
   return invalidArgument(
     mode === undefined
-      ? `a set would not reach the store, because the region ${name} was created without \`write\`. Create it with write: through or behind, or only cache the value with cache.region('${name}').set`
-      : `the store of the region ${name} has no method \`write\``,
+      ? `a ${isDeletion ? 'delete' : 'set'} would not reach the store, because the region ${name} was created without \`write\`. Create it with write: through or behind, or only ${alternative}`
+      : `the store of the region ${name} has no method \`write\`${isDeletion ? `: add one, or only ${alternative}` : ''}`,
   )
 }

@@ -4,17 +4,20 @@
  */
 
 import { execFile } from 'node:child_process'
+import { connect as connectSocket } from 'node:net'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type Cache, connect, type DataStore, type StoredCache, StoreRefusal } from '../../../src/index.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
+import { startProxy } from '../../../src/proxy/index.ts'
 import { hashOfToken, newToken } from '../../../src/security/tokens.ts'
 import { type MemoryDataStore, memoryStore } from '../../../src/testing/index.ts'
 import { launchCommand, type Printed } from '../../harness/launch.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { runCommand } from '../../support/processes/commands.ts'
 import { configure } from '../../support/processes/configured-nodes.ts'
+import { RespClient } from '../../support/redis/resp-client.ts'
 import { PATIENT, PATIENT_COMMAND } from '../../support/runner/patience.ts'
 import { folderForSuite } from '../../support/runner/temporary-folder.ts'
 
@@ -63,6 +66,7 @@ describe('data stores with a cluster', () => {
         refused: behind,
         saved: behind,
         carts: behind,
+        copied: behind,
         users: { write: 'through' },
       },
       auth: { tokens },
@@ -105,6 +109,35 @@ describe('data stores with a cluster', () => {
     expect(await region.get('kept')).toBe(1)
     await region.flush()
     expect(rowsOf(store)).toEqual({ [ODD]: 1, kept: 1 })
+  })
+
+  it('the Redis proxy refuses to delete the copy of a row, and `key delete` drops only that copy', async () => {
+    await using cache = await clientOf('admin')
+    const store = database()
+    const region = open(cache, 'copied', store)
+    await region.mset({ a: 1, b: 2 })
+    await region.flush()
+    const proxy = await startProxy({
+      ...PATIENT,
+      nodes: cluster.addresses,
+      listen: '127.0.0.1:0',
+      databases: { 0: 'copied' },
+      onWarning() {},
+    })
+    onTestFinished(() => proxy.close())
+    const redis = new RespClient(connectSocket(proxy.port, '127.0.0.1'))
+    expect(await redis.send('AUTH', TOKENS.admin)).toBe('+OK')
+    for (const command of [
+      ['DEL', 'a'],
+      ['UNLINK', 'a', 'b'],
+      ['GETDEL', 'a'],
+      ['EXPIRE', 'a', '0'],
+    ])
+      expect(await redis.send(...command)).toContain('copies of rows')
+
+    expect(await json('key delete a --region copied')).toMatchObject({ deleted: 1 })
+    expect(await json('key delete --match * --yes --region copied')).toMatchObject({ deleted: 1 })
+    expect(rowsOf(store)).toEqual({ a: 1, b: 2 })
   })
 
   it('`store failed` shows why the database refused a write, and `store retry` queues the write again', async () => {

@@ -16,6 +16,7 @@ import { loadSync } from '@grpc/proto-loader'
 import { protoPath as healthProto } from 'grpc-health-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
+import { memoryStore } from '../../../src/testing/index.ts'
 import { rejectionOf } from '../../support/clients/failures.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
@@ -33,7 +34,7 @@ describe('the unary gRPC API', () => {
 
   beforeAll(async () => {
     cluster = await startNodeCluster(FIRST_PORT, 3, {
-      regions: { small: { ttl: '1h' } },
+      regions: { small: { ttl: '1h' }, rows: { write: 'through' } },
       limits: { value: '2mb' },
     })
     const options = { longs: Number, enums: String, defaults: true, oneofs: true }
@@ -187,6 +188,18 @@ describe('the unary gRPC API', () => {
     await call(b, 'Clear', { region: 'small' })
     expect((await call(a, 'Scan', { region: 'small' })).keys).toEqual([])
     expect((await call(a, 'Has', { key: 'scan:1' })).found).toBe(true)
+  })
+
+  it('refuses to delete the copy of a row, which InvalidatePattern drops', async () => {
+    const [stub] = stubs as [Stub]
+    await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+    await cache.region('rows', { store: memoryStore({ ada: 1 }) }).get('ada')
+    const target = { region: 'rows', key: 'ada' }
+    await expect.poll(async () => (await call(stub, 'Has', target)).found).toBe(true)
+    const { version } = (await call(stub, 'Get', target)).entry
+    await expect(call(stub, 'Delete', target)).rejects.toThrow('InvalidatePattern in gRPC')
+    await expect(call(stub, 'DeleteIf', { ...target, version })).rejects.toThrow('InvalidatePattern in gRPC')
+    expect(await call(stub, 'InvalidatePattern', { region: 'rows', pattern: 'ada' })).toEqual({ removed: 1 })
   })
 
   it('transfers a value of 1 MiB, and refuses a value above the limit with VALUE_TOO_LARGE', async () => {

@@ -323,7 +323,7 @@ class StoreRun {
       const spanMs = time.monotonicMs() - sinceMs + LEASE_MAX_MS
       if (name !== 'app-near' && !nodes.some(({ host }) => host.lostTimeWithin(spanMs)))
         witness.found('a read', key, value, sinceMs, this.#isThrough)
-    } else if (dice < 0.95) await copies.delete(key)
+    } else if (dice < 0.95) await copies.evict(key)
     else if (dice < 0.97) await copies.clear()
     else {
       await rows.flush()

@@ -252,7 +252,9 @@ function clientCandidates(store: StoreMode | undefined): Candidate[][] {
     // With a store, exclude counters and rate limits, because database rows are plain values. Also exclude `reencrypt`
     // and `removeOldVersions`, which need options that a store does not allow.
     if (call.keyType === 'counter' || call.keyType === 'limit' || call.steps === 'sweep') return false
-    return store === 'read-through' ? call.effect !== 'store' : call.store !== 'refused'
+    if (store !== 'read-through') return call.store !== 'refused'
+    // A store that only reads refuses the calls that mean to change a row.
+    return call.effect !== 'store' && (call.effect !== 'delete' || call.store === 'refused')
   }
   return Object.entries(CLIENT_CALLS).map(([method, calls]) =>
     calls.filter(isValid).map((call) => ({ method, call })),

@@ -15,7 +15,17 @@ import { roundTripMs, type Workload } from './workload.ts'
 /**
  * The members that the client class has only for the package's own tools. They are not part of the `Cache` interface.
  */
-const INTERNAL_MEMBERS = ['constructor', 'handle', 'core', 'metrics', 'locks', 'pendingWrites', 'inspect']
+const INTERNAL_MEMBERS = [
+  'constructor',
+  'handle',
+  'core',
+  'metrics',
+  'locks',
+  'pendingWrites',
+  'keyPrefix',
+  'evictMany',
+  'inspect',
+]
 
 const seedsUpTo = (last: number): number[] => Array.from({ length: last }, (_, i) => i + 1)
 

@@ -1,7 +1,6 @@
 /** The commands `ringcache key list` and `ringcache key delete`. */
 
 import { once } from 'node:events'
-import type { Cache } from '../../../client/cache.ts'
 import { invalidArgument } from '../../../kernel/errors.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'
@@ -13,7 +12,7 @@ import { shownJson, shownText } from '../../terminal/shown-text.ts'
 import { type KeyOptions, PATTERN_HELP, RegionCommand, withRegion } from './key-options.ts'
 
 const LIMIT = 1000
-/** The number of keys that are deleted per `mdelete` call. */
+/** The number of keys that are deleted per call. */
 const DELETES = 1000
 
 interface ListOptions extends KeyOptions {
@@ -40,7 +39,7 @@ export function listCommand(): Command {
 export function deleteCommand(): Command {
   return new RegionCommand('delete')
     .description(
-      'Delete entries by key or by pattern. With --match the command asks for confirmation, and needs --yes if there is no terminal.',
+      'Delete entries by key or by pattern. In a region with a store, the rows stay in the database. With --match the command asks for confirmation, and needs --yes if there is no terminal.',
     )
     .example('user:1 user:2', "--match 'user:*' --dry-run")
     .argument('[keys...]', 'keys to delete')
@@ -51,7 +50,7 @@ export function deleteCommand(): Command {
       if (keys.length > 0 === (options.match !== undefined))
         throw invalidArgument('pass either keys or --match')
       await withRegion(options, async (access) => {
-        if (options.match === undefined) await deleteNamed(access.client, keys, options)
+        if (options.match === undefined) await deleteNamed(access, keys, options)
         else await deleteMatching(access, options.match, options)
       })
     })
@@ -82,13 +81,17 @@ async function write(text: string): Promise<void> {
   if (!process.stdout.write(text)) await once(process.stdout, 'drain')
 }
 
-async function deleteNamed(cache: Cache, keys: readonly string[], options: DeleteOptions): Promise<void> {
+async function deleteNamed(
+  { client: cache }: CacheAccess,
+  keys: readonly string[],
+  options: DeleteOptions,
+): Promise<void> {
   const distinct = [...new Set(keys)]
   if (options.dryRun === true) {
     const found = await Promise.all(distinct.map((key) => cache.has(key)))
     printDeleted(options, options.region, found.filter((exists) => exists).length)
   } else {
-    printDeleted(options, options.region, await cache.mdelete(distinct))
+    printDeleted(options, options.region, await cache.evictMany(distinct))
   }
 }
 
@@ -118,10 +121,10 @@ async function deleteMatching(access: CacheAccess, pattern: string, options: Del
       for await (const key of cache.scan(pattern)) {
         keys.push(key)
         if (keys.length < DELETES) continue
-        deleted += await cache.mdelete(keys)
+        deleted += await cache.evictMany(keys)
         keys = []
       }
     },
   )
-  printDeleted(options, options.region, deleted + (await cache.mdelete(keys)))
+  printDeleted(options, options.region, deleted + (await cache.evictMany(keys)))
 }

@@ -109,15 +109,14 @@ async function invalidate(
   }
   const namesOf = (kind: 'tags' | 'keys'): string[] => [...new Set(rows.flatMap((row) => row[kind]))]
 
-  // Open the region without a backing store, so that a deletion removes only the cached copy.
   const region = cache.region(name) as CacheClient<unknown>
   const deleteCopies = async (keys: string[]): Promise<void> => {
-    await region.mdelete(keys, DURABLY)
+    await region.evictMany(keys, DURABLY)
     // Wait for running write-throughs of these keys, and then delete the keys again. A write-through may have committed
     // just before the change that is being invalidated, and would leave its outdated row in the cache.
     const late = await region.pendingWrites.awaitWritesThrough(keys, WRITE_WAIT_MS)
     if (late === undefined) return
-    await region.mdelete(keys, DURABLY)
+    await region.evictMany(keys, DURABLY)
     const [first] = late
     if (first === undefined) return
     const lateKeys = new Set(late)

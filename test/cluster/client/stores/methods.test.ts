@@ -22,8 +22,8 @@ const versionOf = async (users: StoredCache) => ((await users.getEntry('a')) ?? 
  * operators.
  */
 const UNRELATED =
-  `constructor region regionName status on close handle core metrics locks pendingWrites inspect generateKey
-  registerKeyPattern registerInvalidationStrategy publish subscribe watch scan stats`.split(/\s+/)
+  `constructor region regionName status on close handle core metrics locks pendingWrites inspect keyPrefix
+  generateKey registerKeyPattern registerInvalidationStrategy publish subscribe watch scan stats`.split(/\s+/)
 
 const METHODS: Readonly<Record<string, readonly Case[]>> = {
   get: [['keeps', (users) => users.get('a')]],
@@ -46,7 +46,11 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
   wrap: [['keeps', (users) => users.wrap(() => EVE, { key: () => 'b' })()]],
   reencrypt: [['refused', (users) => users.reencrypt()]],
   removeOldVersions: [['keeps', (users) => users.region('users', { version: 'v2' }).removeOldVersions()]],
-  evict: [['evicts', (users) => users.evict('a')]],
+  evict: [
+    ['evicts', (users) => users.evict('a')],
+    ['evicts', (users) => users.region('users').evict('a')],
+  ],
+  evictMany: [['evicts', (users) => (users.region('users') as CacheClient).evictMany(['a'])]],
   clear: [['evicts', (users) => users.clear()]],
   invalidateTags: [
     ['evicts', (users) => users.invalidateTags('tag')],
@@ -55,6 +59,8 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
   invalidate: [
     ['evicts', (users) => users.invalidate('pattern', '*')],
     ['evicts', (users) => users.invalidate('cascade', 'a')],
+    ['evicts', (users) => users.region('users').invalidate('cascade', 'a')],
+    ['evicts', (users) => users.region('users').invalidate('pattern', '*')],
     ['evicts', (users) => users.invalidate('tag', 'tag')],
   ],
   set: [
@@ -67,21 +73,44 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
   mset: [['writes', (users) => users.mset({ a: EVE })]],
   delete: [
     ['deletes', (users) => users.delete('a')],
-    ['evicts', (users) => users.region('users').delete('a')],
+    ['refused', (users) => users.region('users').delete('a')],
+    [
+      'refused',
+      async (users) => users.region('users').delete('a', { when: { version: await versionOf(users) } }),
+    ],
+    ['evicts', (users) => users.region('users').delete('a', { mode: 'stale' })],
   ],
-  mdelete: [['deletes', (users) => users.mdelete(['a'])]],
+  mdelete: [
+    ['deletes', (users) => users.mdelete(['a'])],
+    ['refused', (users) => users.region('users').mdelete(['a'])],
+    ['refused', (users) => users.region('users').mdelete(users.scan())],
+  ],
   batch: [
     ['writes', (users) => users.batch().set('a', EVE).execute()],
     ['deletes', (users) => users.batch().delete('a').execute()],
+    [
+      'refused',
+      (users) =>
+        users
+          .region('users')
+          .batch()
+          .delete('a')
+          .execute()
+          .then(([result]) => (result.ok ? result : Promise.reject(result.error))),
+    ],
     ['evicts', (users) => users.batch().delete('a', { mode: 'stale' }).execute()],
   ],
   atomic: [
     ['refused', (users) => users.atomic().set('a', EVE).execute()],
     ['refused', (users) => users.atomic().delete('a').execute()],
+    ['refused', (users) => users.region('users').atomic().delete('a').execute()],
   ],
   expire: [['refused', (users) => users.expire('a', 1000)]],
   touch: [['refused', (users) => users.touch('a')]],
-  getAndDelete: [['refused', (users) => users.getAndDelete('a')]],
+  getAndDelete: [
+    ['refused', (users) => users.getAndDelete('a')],
+    ['refused', (users) => users.region('users').getAndDelete('a')],
+  ],
   getAndTouch: [['refused', (users) => users.getAndTouch('a')]],
   update: [['refused', (users) => users.update('a', (_, context) => context.delete())]],
   increment: [['refused', (users) => users.increment('a')]],

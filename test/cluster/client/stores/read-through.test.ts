@@ -67,14 +67,21 @@ describe('a region backed by a data store', () => {
     expect((await run(users.stats())).mismatches).toBe(1)
   })
 
-  it('never writes to the store without a write mode: set fails, and delete drops only the cached copy', async () => {
+  it('refuses set and delete without a write mode, and evict drops the cached copy', async () => {
     const { users, store, run, failure } = await openStored({ rows: { a: 1 } })
     expect(await failure(users.set('a', 2))).toMatchObject({
       message: expect.stringContaining('created without `write`'),
     })
     await run(users.get('a'))
     store.seed({ a: 3 })
-    expect(await run(users.delete('a'))).toBe(true)
+    const refusal = {
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringContaining('drop the cached copy with evict'),
+    }
+    expect(await failure(users.delete('a'))).toMatchObject(refusal)
+    expect(await failure(users.mdelete(['a']))).toMatchObject(refusal)
+    expect(await run(users.get('a'))).toBe(1)
+    expect(await run(users.evict('a'))).toBe(true)
     expect(await run(users.get('a'))).toBe(3)
   })
 

@@ -21,7 +21,7 @@ export interface Stored extends ClientOnCluster {
   readonly store: WatchedStore
   readonly errors: readonly StoreError[]
   readonly users: StoredCache
-  /** A handle for the same region without the store, which reads and deletes only the cached copies. */
+  /** A handle for the same region without the store, which reads and evicts only the cached copies. */
   readonly copies: Cache
 }
 

@@ -69,7 +69,7 @@ describe('write-behind', () => {
     await run(users.delete('b'))
     await run(users.invalidateTags('t'))
     await run(users.clear())
-    await run(copies.delete('a'))
+    await run(copies.evict('a'))
     expect(await run(users.mget(['a', 'b']))).toEqual(['new', undefined])
     expect(await run(users.getEntry('a'))).toMatchObject({ value: 'new', tags: ['pending'] })
     expect(await run(copies.getOrSet('b', () => 'loaded'))).toBeUndefined()
@@ -118,7 +118,7 @@ describe('write-behind', () => {
     expect(await run(users.getEntry('large'))).toMatchObject({ value, tags: [] })
     store.refuses = () => true
     await failure(users.flush())
-    await run(copies.delete('large'))
+    await run(copies.evict('large'))
     await cluster.time.advance(500)
     const { partitions, nodes } = cluster.nodes[0]?.core?.control.topology ?? expect.fail()
     const partition = cluster.nodes[0]?.core?.dataPlane?.replicator.locate(1, Buffer.from('large'), 0, 5) ?? 0
@@ -253,7 +253,7 @@ describe('write-behind', () => {
       current: { value: 2 },
     })
     expect(await run(users.delete('a', { when: { version } }))).toBe(false)
-    await run(copies.delete('a'))
+    await run(copies.evict('a'))
     expect(await run(users.set('a', 4, { when: first.ok ? first : expect.fail() }))).toMatchObject({
       ok: true,
     })
