@@ -12,7 +12,7 @@ import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
 import { secondLayers } from './bentocache-bus.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey, keyList } from './key-checks.ts'
-import { clearUnder } from './key-range.ts'
+import { clearOwn, ownerMark } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
 export { type RingcacheBus, type RingcacheBusOptions, ringcacheBus } from './bentocache-bus.ts'
@@ -49,17 +49,20 @@ export class RingcacheDriver {
   readonly type = 'l2' as const
   readonly #source: CacheSource
   readonly #prefix: string
+  /** The prefix of the driver from which the namespaces descend. If it is empty, their entries need a mark too. */
+  readonly #rootPrefix: string
 
   /** Applications call `ringcacheDriver` instead of this constructor. */
-  constructor(source: CacheSource, prefix = '') {
+  constructor(source: CacheSource, prefix = '', rootPrefix?: string) {
     checkType(prefix, 'prefix', 'string')
     this.#source = source
     this.#prefix = prefix.replace(/:+$/, '')
+    this.#rootPrefix = rootPrefix ?? this.#prefix
   }
 
   /** Returns a driver for the keys in a namespace. Calling `clear` on the parent driver also clears the namespace. */
   namespace(namespace: string): RingcacheDriver {
-    return new RingcacheDriver(this.#source, this.#key(namespace))
+    return new RingcacheDriver(this.#source, this.#key(namespace), this.#rootPrefix)
   }
 
   async get(key: string): Promise<string | undefined> {
@@ -93,12 +96,13 @@ export class RingcacheDriver {
     else
       await cache.set(this.#key(key), value, {
         ttl: life === 'never' || life > 1e6 ? life : `${Math.ceil(life)}ms`,
+        ...ownerMark(cache, 'bentocache', this.#rootPrefix),
       })
     return true
   }
 
   async clear(): Promise<void> {
-    await clearUnder(await this.#source.cache(), this.#prefix === '' ? '' : `${this.#prefix}:`)
+    await clearOwn(await this.#source.cache(), 'bentocache', this.#prefix === '' ? '' : `${this.#prefix}:`)
   }
 
   async delete(key: string): Promise<boolean> {

@@ -25,7 +25,7 @@ import { checkType, isOptionsObject, oneOf, refuseUnknown } from '../kernel/opti
 import type { Duration } from '../kernel/units.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey } from './key-checks.ts'
-import { clearUnder, keysUnder } from './key-range.ts'
+import { clearOwn, keysUnder, ownerMark } from './key-range.ts'
 import {
   cookieChanged,
   expiryOf,
@@ -221,7 +221,7 @@ export class RingcacheStore extends Store {
       // Write only if the stored value is unchanged. Use `valueVersion` rather than `version`, so that another
       // request's `touch`, which changes only the expiry, does not count as a conflict.
       const when = version === undefined ? 'absent' : { valueVersion: version }
-      const result = await cache.set(key, textOf(merged), { ttl, when })
+      const result = await cache.set(key, textOf(merged), { ttl, when, ...this.#mark(cache) })
       if (result.ok) {
         if (loaded !== undefined)
           Object.assign(loaded, { seen: now, stored: merged, version: result.version })
@@ -250,8 +250,8 @@ export class RingcacheStore extends Store {
       const ttl = this.#remaining(now)
       const when = { valueVersion: entry.valueVersion }
       const result = await (ttl === 'passed'
-        ? cache.set(key, DESTROYED, { ttl: DESTROYED_TTL, when })
-        : cache.set(key, textOf(now), { ttl, when }))
+        ? cache.set(key, DESTROYED, { ttl: DESTROYED_TTL, when, ...this.#mark(cache) })
+        : cache.set(key, textOf(now), { ttl, when, ...this.#mark(cache) }))
       if (result.ok) return
       entry = result.current
     }
@@ -282,7 +282,7 @@ export class RingcacheStore extends Store {
   async #destroy(sid: string): Promise<void> {
     if (Array.isArray(sid) && sid.length > 1) throw invalidArgument('destroy takes one session id')
     const cache = await this.#source.cache()
-    await cache.set(this.#prefix + checkedKey(sid), DESTROYED, { ttl: DESTROYED_TTL })
+    await cache.set(this.#prefix + checkedKey(sid), DESTROYED, { ttl: DESTROYED_TTL, ...this.#mark(cache) })
   }
 
   async #all(): Promise<SessionData[]> {
@@ -299,7 +299,11 @@ export class RingcacheStore extends Store {
   }
 
   async #clear(): Promise<void> {
-    await clearUnder(await this.#source.cache(), this.#prefix)
+    await clearOwn(await this.#source.cache(), 'express-session', this.#prefix)
+  }
+
+  #mark(cache: Cache): { readonly tags?: string } {
+    return ownerMark(cache, 'express-session', this.#prefix)
   }
 
   async *#sessions(): AsyncGenerator<[string, SessionData]> {

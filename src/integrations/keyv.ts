@@ -22,7 +22,7 @@ import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { checkType } from '../kernel/option-checks.ts'
 import { type CacheOrOptions, CacheSource } from './cache-source.ts'
 import { checkedKey, keyList } from './key-checks.ts'
-import { clearUnder, keysUnder } from './key-range.ts'
+import { clearOwn, keysUnder, ownerMark } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
 /** The maximum number of single-key calls that run concurrently. */
@@ -89,8 +89,9 @@ export class KeyvRingcache extends EventEmitter {
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     const cache = await this.#source.cache()
     const life = timeToLive(ttl)
-    if (life === 'passed') await cache.delete(this.#prefix() + checkedKey(key))
-    else await cache.set(this.#prefix() + checkedKey(key), value, { ttl: life })
+    const prefix = this.#prefix()
+    if (life === 'passed') await cache.delete(prefix + checkedKey(key))
+    else await cache.set(prefix + checkedKey(key), value, { ttl: life, ...ownerMark(cache, 'keyv', prefix) })
     return true
   }
 
@@ -102,10 +103,11 @@ export class KeyvRingcache extends EventEmitter {
     const prefix = this.#prefix()
     const writes: [string, unknown, SetOptions][] = []
     const passed: string[] = []
+    const mark = ownerMark(cache, 'keyv', prefix)
     for (const { key, value, ttl } of entries) {
       const life = timeToLive(ttl)
       if (life === 'passed') passed.push(prefix + checkedKey(key))
-      else writes.push([prefix + checkedKey(key), value, { ttl: life }])
+      else writes.push([prefix + checkedKey(key), value, { ttl: life, ...mark }])
     }
     const [outcomes] = await Promise.all([resultsOfMset(cache.mset(writes)), cache.mdelete(passed)])
     const failure = [...outcomes.values()].find((outcome) => outcome instanceof CacheError)
@@ -138,9 +140,9 @@ export class KeyvRingcache extends EventEmitter {
     return this.#forEach(keys, (key) => cache.has(key))
   }
 
-  /** Deletes the entries of the namespace. Without a namespace, deletes every entry visible through the cache. */
+  /** Deletes the entries of the namespace. Without a namespace, deletes the entries that Keyv stored without one. */
   async clear(): Promise<void> {
-    await clearUnder(await this.#source.cache(), this.#prefix())
+    await clearOwn(await this.#source.cache(), 'keyv', this.#prefix())
   }
 
   /** Iterates over the keys and values of the namespace. */

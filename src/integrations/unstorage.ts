@@ -22,7 +22,7 @@ import type { Timer } from '../kernel/scheduler.ts'
 import type { Duration } from '../kernel/units.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption, isCache } from './cache-source.ts'
 import { checkedKey } from './key-checks.ts'
-import { clearUnder, keysUnder } from './key-range.ts'
+import { clearOwn, keysUnder, ownerMark } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
 const NAME = 'ringcache/unstorage'
@@ -35,10 +35,7 @@ export interface UnstorageDriverOptions {
    * close a cache that was passed in.
    */
   readonly cache: CacheOrOptions
-  /**
-   * The prefix of every key, to which a colon is added. Default: `unstorage`. With `''`, `clear` deletes the whole
-   * region.
-   */
+  /** The prefix of every key, to which a colon is added. `''` adds nothing. Default: `unstorage`. */
   readonly base?: string
   /**
    * The time to live of items written without a `ttl`, in seconds (as everywhere in unstorage) or as a string with a
@@ -90,7 +87,7 @@ export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDrive
       const ttl = ttlOf(own?.ttl ?? defaultTtl)
       await (ttl === 'passed'
         ? cache.delete(prefix + checkedKey(key))
-        : cache.set(prefix + checkedKey(key), value, { ttl }))
+        : cache.set(prefix + checkedKey(key), value, { ttl, ...ownerMark(cache, 'unstorage', prefix) }))
     })
 
   return {
@@ -114,7 +111,7 @@ export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDrive
           for (const key of keys) found.add(key.slice(prefix.length))
         return [...found]
       }),
-    clear: (under = '') => source.use((cache) => clearUnder(cache, prefix + withColon(under))),
+    clear: (under = '') => source.use((cache) => clearOwn(cache, 'unstorage', prefix + withColon(under))),
     dispose: () => source.close(),
   }
 }

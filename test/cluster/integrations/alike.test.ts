@@ -5,6 +5,8 @@ import { BentoCache, bentostore } from 'bentocache'
 import { memoryDriver } from 'bentocache/drivers/memory'
 import { Keyv } from 'keyv'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { ringcacheBus, ringcacheDriver } from '../../../src/integrations/bentocache.ts'
 import type { CacheOrOptions } from '../../../src/integrations/cache-source.ts'
@@ -13,7 +15,7 @@ import { RingcacheStore } from '../../../src/integrations/express-session.ts'
 import { KeyvRingcache } from '../../../src/integrations/keyv.ts'
 import unstorageDriver from '../../../src/integrations/unstorage.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { createTestCluster } from '../../../src/testing/test-cluster.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
 interface Store {
@@ -23,9 +25,13 @@ interface Store {
   close(): Promise<unknown>
 }
 
-const STORES: Record<string, (cache: CacheOrOptions) => Store> = {
-  Keyv(cache) {
-    const keyv = new Keyv({ store: new KeyvRingcache(cache), throwOnErrors: true })
+const STORES: Record<string, (cache: CacheOrOptions, prefix?: string) => Store> = {
+  Keyv(cache, prefix = 'p') {
+    const keyv = new Keyv({
+      store: new KeyvRingcache(cache),
+      throwOnErrors: true,
+      namespace: prefix || undefined,
+    })
     return {
       write: (key) => keyv.set(key, 1),
       read: (key) => keyv.get(key),
@@ -33,8 +39,8 @@ const STORES: Record<string, (cache: CacheOrOptions) => Store> = {
       close: () => keyv.disconnect(),
     }
   },
-  BentoCache(cache) {
-    const driver = ringcacheDriver({ cache }).factory({ cache, prefix: 'p' })
+  BentoCache(cache, prefix = 'p') {
+    const driver = ringcacheDriver({ cache }).factory({ cache, prefix })
     return {
       write: (key) => driver.set(key, '1'),
       read: (key) => driver.get(key),
@@ -42,8 +48,8 @@ const STORES: Record<string, (cache: CacheOrOptions) => Store> = {
       close: () => driver.disconnect(),
     }
   },
-  unstorage(cache) {
-    const driver = unstorageDriver({ cache, base: 'p' })
+  unstorage(cache, base = 'p') {
+    const driver = unstorageDriver({ cache, base })
     return {
       write: (key) => driver.setItem(key, '1'),
       read: (key) => driver.getItem(key),
@@ -51,8 +57,8 @@ const STORES: Record<string, (cache: CacheOrOptions) => Store> = {
       close: () => driver.dispose(),
     }
   },
-  'express-session'(cache) {
-    const store = new RingcacheStore({ cache })
+  'express-session'(cache, prefix = 'p:') {
+    const store = new RingcacheStore({ cache, prefix })
     return {
       write: (key) => promisify(store.set.bind(store))(key, { cookie: { originalMaxAge: null } } as never),
       read: promisify(store.get.bind(store)),
@@ -95,6 +101,52 @@ describe.for(Object.entries(STORES))('%s', ([, open]) => {
     await cluster.time.advance(15_000)
     await cluster.run(store.write('k'))
     expect(await cluster.run(store.read('k'))).toBeTruthy()
+  })
+})
+
+describe('a library without a prefix', () => {
+  // The store of express-rate-limit requires a prefix.
+  const libraries = Object.entries(STORES).filter(([name]) => name !== 'express-rate-limit')
+
+  async function openCluster(): Promise<TestCluster> {
+    const cluster = await createTestCluster({ nodes: 1 })
+    onTestFinished(() => cluster.close())
+    return cluster
+  }
+
+  it.for(libraries)(
+    '%s clears only its own entries, and only those under its keyPrefix',
+    async ([name, open]) => {
+      const cluster = await openCluster()
+      const caches = await Promise.all(
+        ['', 'shop:', 'x'.repeat(300)].map((keyPrefix) => cluster.connect({ keyPrefix })),
+      )
+      const [whole] = caches as [Cache]
+      for (const cache of caches) {
+        await cluster.run(cache.set('direct', 1))
+        await cluster.run(open(cache, 'p').write('prefixed'))
+        for (const [other, openOther] of libraries) await cluster.run(openOther(cache, '').write(other))
+      }
+      const remaining = new Set(await cluster.run(whole.keys()))
+      for (const cache of caches) {
+        await cluster.run(open(cache, '').clear())
+        expect(remaining.delete((cache as CacheClient).keyPrefix + name)).toBe(true)
+        expect(new Set(await cluster.run(whole.keys()))).toEqual(remaining)
+      }
+    },
+  )
+
+  it("clears what Keyv's setMany and the namespaces of BentoCache have written", async () => {
+    const cluster = await openCluster()
+    const cache = await cluster.connect()
+    const keyv = new KeyvRingcache(cache)
+    const bento = ringcacheDriver({ cache }).factory({ cache, prefix: '' })
+    await cluster.run(keyv.setMany([{ key: 'a', value: 1 }]))
+    await cluster.run(bento.namespace('users').namespace('admins').set('b', '1'))
+    await cluster.run(keyv.clear())
+    expect(await cluster.run(cache.keys())).toEqual(['users:admins:b'])
+    await cluster.run(bento.clear())
+    expect(await cluster.run(cache.keys())).toEqual([])
   })
 })
 
