@@ -7,13 +7,14 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Opcode, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
+import type { RawValue } from '../codecs/raw-value.ts'
 import { MISS, type NearCache } from '../near-caches/near-cache.ts'
 import { NearRead } from '../near-caches/near-read.ts'
 import type { CallOrder, ReadTicket } from '../order/call-order.ts'
 import { PendingOperation, type Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Link } from './pending.ts'
-import { encodeRead, expectStatus, LargeRead, readValue } from './read-call.ts'
+import { deliverStored, encodeRead, expectStatus, isPlainRead, LargeRead, readValue } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export class ManyReads extends OneCall<unknown[]> implements Reader {
@@ -78,6 +79,10 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   get region(): RegionHandle {
     return this.#region
+  }
+
+  get needsOnlyValue(): boolean {
+    return isPlainRead(this.#flags, this.#tags)
   }
 
   get slots(): number {
@@ -197,6 +202,10 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     this.leaveOrder(slot, undefined)
     this.#values[slot] = value
     if (--this.#unansweredCount === 0) this.resolve(this.#values)
+  }
+
+  receiveStored(slot: number, stored: RawValue | undefined): void {
+    deliverStored(this, slot, this.#services, this.#region, this.#keys[slot] as string, stored)
   }
 
   override nextAttempt(slot: number): number {

@@ -10,6 +10,7 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { Flag, Opcode, type Operation, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
+import type { RawValue } from '../codecs/raw-value.ts'
 import { ValueMismatch } from '../codecs/value-format.ts'
 import type { BulkCall } from '../connection/bulk.ts'
 import type { NearRead } from '../near-caches/near-read.ts'
@@ -89,6 +90,12 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
     return this.#region
   }
 
+  get needsOnlyValue(): boolean {
+    return (
+      (this.#opcode === Opcode.get || this.#opcode === Opcode.has) && isPlainRead(this.#flags, this.#tags)
+    )
+  }
+
   protected get order(): CallOrder {
     return this.#services.router.order
   }
@@ -143,6 +150,11 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
 
   receive(_slot: number, value: unknown): void {
     this.resolve(value)
+  }
+
+  receiveStored(slot: number, stored: RawValue | undefined): void {
+    if (this.#opcode === Opcode.has) this.resolve(stored !== undefined)
+    else deliverStored(this, slot, this.#services, this.#region, this.#key, stored)
   }
 
   #readOnBulkStream(slot: number): void {
@@ -342,6 +354,28 @@ export function readValue(
     false,
     near,
   )
+}
+
+/** Whether a read sees exactly the fresh entries: it accepts no stale entry, and names no tags. */
+export function isPlainRead(flags: number, tags: Uint8Array | undefined): boolean {
+  return (flags & Flag.allowStale) === 0 && tags === undefined
+}
+
+/** Decodes a stored value that the client already has, and passes it on like the answer of a node. */
+export function deliverStored(
+  receiver: ValueReceiver,
+  slot: number,
+  services: CallServices,
+  region: RegionHandle,
+  key: string,
+  stored: RawValue | undefined,
+): void {
+  if (stored === undefined) {
+    receiver.receive(slot, undefined)
+    return
+  }
+  const { codec, bytes } = stored
+  decodeAndDeliver(receiver, slot, services, region, key, undefined, codec, bytes, 0, bytes.length, false)
 }
 
 function decodeAndDeliver(

@@ -14,6 +14,7 @@ import { finalError } from '../calls/final-error.ts'
 import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
 import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '../calls/retry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
+import { explainTimeout } from '../order/busy-keys.ts'
 import { CallOrder, type QueuedCall } from '../order/call-order.ts'
 import type { OrderedCall, PendingOperation } from '../order/pending-operation.ts'
 import type { UnconfirmedWrite } from '../order/unconfirmed-writes.ts'
@@ -237,7 +238,7 @@ export class Router {
     if (stage === 'lost') this.#recordUnconfirmed(pending)
     if (isTransient(error) && !this.#view.isClosed && this.#retryLater(call, slot, error, stage)) return
     const busyKeyError =
-      error.code === 'TIMEOUT' && pending !== undefined ? this.order.explainTimeout(pending) : undefined
+      error.code === 'TIMEOUT' && pending !== undefined ? explainTimeout(pending) : undefined
     this.#reject(call, slot, finalError(call, slot, busyKeyError ?? this.#withOwnStall(call, error), stage))
   }
 

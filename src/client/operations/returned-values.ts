@@ -18,6 +18,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { type GetAndTouchOptions, parseTtlMs } from '../options/client-options.ts'
+import { explainTimeout } from '../order/busy-keys.ts'
 import type { PendingOperation } from '../order/pending-operation.ts'
 import { type Entry, type EntryHead, makeEntry } from './entry.ts'
 
@@ -55,7 +56,7 @@ export function changeAndReturn(
     // The read is in no queue, so the router cannot see that its call has used up the time behind earlier calls.
     const explainFailedRead = (error: CacheError): never => {
       if (error.code !== 'TIMEOUT' || queuePosition === undefined) throw error
-      throw core.router.order.explainTimeout(queuePosition) ?? error
+      throw explainTimeout(queuePosition) ?? error
     }
     try {
       for (;;) {

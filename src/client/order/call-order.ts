@@ -16,6 +16,7 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { type Call, type Link, type PendingBudget, reserveBytes } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
+import { overloadError } from './busy-keys.ts'
 import { type KeyQueue, type QueueEntry, type QueueEvents, RegionQueues } from './key-queue.ts'
 import { KeyReservation, type ReservedList } from './key-reservation.ts'
 import { type Access, type OrderedCall, PendingOperation, type Reader } from './pending-operation.ts'
@@ -235,8 +236,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     if (operation.entry === undefined) return true
     if (this.#keepsOrder && !mayBeSent(operation, { link, partitionEpoch })) {
       const { budget } = this.#parts
-      if (budget.count >= budget.max)
-        throw busyKeyError('OVERLOADED', operation, `${budget.max} operations are pending (maxPending)`)
+      if (budget.count >= budget.max) throw overloadError(operation, budget.max)
       this.#hold(operation)
       return false
     }
@@ -250,18 +250,6 @@ export class CallOrder implements QueueEvents<PendingOperation> {
       this.#onQueueChanged(entry.queue)
     }
     return true
-  }
-
-  /**
-   * Returns a timeout error that blames the busy key, if the operation was held while the node kept answering earlier
-   * ones.
-   */
-  explainTimeout(operation: PendingOperation): CacheError | undefined {
-    const { heldSinceMs, call } = operation
-    for (let entry = operation.entry; entry !== undefined && heldSinceMs >= 0; entry = entry.nextKeyEntry)
-      if (entry.queue.lastAnswerAtMs > (heldSinceMs + call.deadlineMs) / 2)
-        return busyKeyError('TIMEOUT', entry.queue, 'the call timed out behind earlier calls of this client')
-    return undefined
   }
 
   /** Holds an operation again, which the node returned unexecuted because it could not guarantee the order. */
@@ -434,15 +422,4 @@ const NO_KEYS: readonly string[] = []
 /** Tolerates a key that is not a string, because the router reports that error later. */
 function withPrefix({ prefix }: RegionHandle, key: string | undefined): string {
   return typeof key === 'string' ? prefix + key : ''
-}
-
-function busyKeyError(
-  code: 'TIMEOUT' | 'OVERLOADED',
-  { key }: { readonly key: string },
-  consequence: string,
-): CacheError {
-  return new CacheError(
-    code,
-    `the key ${quoteKey(key)} is too busy, and ${consequence}. Calls on it take a round trip each if its value is over 32 KiB or its node is older than 1.1: write it less often, make the value smaller, or spread it over several keys`,
-  )
 }

@@ -79,6 +79,12 @@ export class KeyQueue<O extends QueuedOperation<O>> {
   round = 0
   /** When a node last answered an operation while others were held, in monotonic milliseconds. */
   lastAnswerAtMs = -1
+  /** Whether an `update` has entered the queue. Errors use this field and the next two to name their cause. */
+  hasHadUpdates = false
+  /** When a node last answered the read of an update, in monotonic milliseconds. */
+  lastUpdateReadAtMs = -1
+  /** When an update last ended its wait for a turn, in monotonic milliseconds, or infinity while one is waiting. */
+  turnWaitEndMs = -1
   #lastEntry: QueueEntry<O> | undefined
   #heldCount = 0
   #writesRemoved = 0
@@ -89,6 +95,10 @@ export class KeyQueue<O extends QueuedOperation<O>> {
     this.slot = slot
     this.region = region
     this.key = key
+  }
+
+  get lastEntry(): QueueEntry<O> | undefined {
+    return this.#lastEntry
   }
 
   get isIdle(): boolean {

@@ -13,6 +13,7 @@ import { BEFORE_ALL, RECORD_VERSION, writeBefore, writeFollows, writeRecord } fr
 import { OperationId } from '../calls/operation-ids.ts'
 import type { Call, Link, PendingRing } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
+import type { RawValue } from '../codecs/raw-value.ts'
 import type { QueueEntry, RegionQueues } from './key-queue.ts'
 import { type LaterInvalidation, PendingWrite, type StoredEntry } from './pending-writes.ts'
 
@@ -30,7 +31,11 @@ export interface OrderedCall extends Call {
  */
 export interface Reader extends OrderedCall {
   readonly region: RegionHandle
+  /** Whether the call's result follows from the stored value alone, so that `receiveStored` can answer the read. */
+  readonly needsOnlyValue?: boolean
   keyOf(slot: number): string | undefined
+  /** Answers a read that was never sent with a value in its stored form, or with undefined for no entry. */
+  receiveStored?(slot: number, stored: RawValue | undefined): void
   /** Replaces the read's ticket with a PendingOperation, which is created only if the read has none yet. */
   promote(slot: number, createOperation: () => PendingOperation): PendingOperation
 }

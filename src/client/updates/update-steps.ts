@@ -6,7 +6,15 @@
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
-import { Flag, Keeps, Opcode, ReadCode, UPDATE_VERSION, writeUpdate } from '../../wire/operations.ts'
+import {
+  DurabilityCode,
+  Flag,
+  Keeps,
+  Opcode,
+  ReadCode,
+  UPDATE_VERSION,
+  writeUpdate,
+} from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import { DescribedCall } from '../calls/described-call.ts'
@@ -24,11 +32,13 @@ import { WriteCall } from '../calls/write-call.ts'
 import { type RawValue, rawCodec } from '../codecs/raw-value.ts'
 import { type Entry, type EntryHead, readVersion } from '../operations/entry.ts'
 import { SetMutation } from '../operations/set.ts'
-import type { WriteOptions } from '../options/client-options.ts'
+import { durabilityCode, type WriteOptions } from '../options/client-options.ts'
+import { explainTimeout } from '../order/busy-keys.ts'
 import type { CallOrder } from '../order/call-order.ts'
 import type { PendingOperation } from '../order/pending-operation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import type { Draft, Original } from './draft.ts'
+import { PassedReads } from './passed-reads.ts'
 
 /** A turn lasts twice as long as the attempt that has failed, and this much more for a pause of the process. */
 const TURN_MARGIN_MS = 20
@@ -36,6 +46,7 @@ const TURN_MARGIN_MS = 20
 const ROUND_TRIPS_PER_TURN = 4
 
 export class UpdateSteps {
+  readonly passedReads: PassedReads = new PassedReads()
   readonly #calls: RegionCalls
   readonly #key: string
   readonly #deadline: Deadline
@@ -44,6 +55,8 @@ export class UpdateSteps {
   /** The entry by which a later invalidation of this client finds the group, and looks for an unconfirmed write. */
   readonly #entry: StoredEntry & { readonly tags: string[] }
   #place: PendingOperation | undefined
+  /** The middle of the group's time, in monotonic milliseconds. */
+  readonly #halfTimeMs: number
   #attemptBeganMs = 0
   #writeBeganMs = 0
   #conflictCount = 0
@@ -56,6 +69,7 @@ export class UpdateSteps {
     this.#calls = calls
     this.#key = key
     this.#deadline = deadline
+    this.#halfTimeMs = (clock.nowMs() + deadline.deadlineMs) / 2
     this.#services = {
       router,
       clock,
@@ -66,13 +80,17 @@ export class UpdateSteps {
     this.#entry = { region, key, tags: [], isUpdate: true }
   }
 
-  /** Whether this client has made no call on the key since the group began, and no invalidation. */
-  isLastOfKey(): boolean {
+  /**
+   * Whether a new update may join the group, in which case it passes the reads behind the group. It may not if this
+   * client has made an invalidation since the group began, or a call on the key that cannot be passed.
+   */
+  tryJoin(options: WriteOptions | undefined): boolean {
     const { core, region } = this.#calls
     core.order.sendReserved(region, this.#key, true)
     const place = this.#place
-    if (place === undefined || place.entry?.next !== undefined) return false
-    return place.overtakenBy === undefined && place.matchingInvalidations === undefined
+    if (place === undefined || place.overtakenBy !== undefined || place.matchingInvalidations !== undefined)
+      return false
+    return this.passedReads.tryPass(place, this.#isDurable(options))
   }
 
   /** Announces the tags that an update gives the entry. */
@@ -101,7 +119,17 @@ export class UpdateSteps {
       this.#place = call.pendingOf(0)
       core.near?.onWrite(region, this.#key)
     }
-    return (await entry) as Original | undefined
+    try {
+      const original = await entry
+      this.#onRead()
+      return original as Original | undefined
+    } catch (error) {
+      // A repeated read that had little time left has not timed out because of its node.
+      const lackedTime = this.#conflictCount > 0 && this.#attemptBeganMs > this.#halfTimeMs
+      throw lackedTime && error instanceof CacheError && error.code === 'TIMEOUT'
+        ? this.#tooBusy(error)
+        : error
+    }
   }
 
   /** Stores the draft, unless nothing has changed. @returns the version that was stored, if any */
@@ -134,17 +162,25 @@ export class UpdateSteps {
     // The slower request may have waited for an earlier call or for a failover.
     const roundTripMs = Math.min(readMs, attemptMs - readMs)
     const lastChanceMs = this.#deadline.deadlineMs - ROUND_TRIPS_PER_TURN * roundTripMs
+    const queue = this.#place?.entry?.queue
+    // A request that is answered at once takes less time than the attempt did.
+    const longWaitFromMs = core.clock.exactMs() + attemptMs
+    let hasWaitedInLine = false
     this.#conflictCount++
+    if (queue !== undefined) queue.turnWaitEndMs = Number.POSITIVE_INFINITY
     try {
       this.#turn = await this.#requestTurn(
         this.#deadline,
         Math.ceil(2 * attemptMs + TURN_MARGIN_MS),
         lastChanceMs,
         signal,
-      )
+      ).finally(() => {
+        hasWaitedInLine = core.clock.exactMs() > longWaitFromMs
+        if (queue !== undefined) queue.turnWaitEndMs = core.clock.nowMs()
+      })
     } catch (error) {
       if (!(error instanceof CacheError)) throw error
-      if (error.code === 'TIMEOUT') throw this.#tooBusy(error)
+      if (error.code === 'TIMEOUT') throw this.#tooBusy(error, hasWaitedInLine)
       if (error.code !== 'UNSUPPORTED') throw error
       // A node of an earlier release has no turns, so the competitors spread their attempts instead.
       const delayMs = (core.ports.random.uint32() / 2 ** 32) * attemptMs * Math.min(this.#conflictCount, 8)
@@ -152,7 +188,7 @@ export class UpdateSteps {
     }
     // A write that times out has an unknown outcome, so a hopeless attempt is not begun.
     if (core.clock.nowMs() >= (this.#turn > 0 ? this.#deadline.deadlineMs : lastChanceMs))
-      throw this.#tooBusy()
+      throw this.#tooBusy(undefined, hasWaitedInLine)
   }
 
   /** Passes on the turn that the group holds, if any. The request has its own deadline, as the group's may be over. */
@@ -186,12 +222,33 @@ export class UpdateSteps {
     return this.#calls.send(call, signal && { signal })
   }
 
-  #tooBusy(cause?: CacheError): CacheError {
-    return new CacheError(
-      'TIMEOUT',
-      `other writes kept changing the key ${quoteKey(this.#key)}, and the update has lost ${this.#conflictCount} times: raise timeout, spread the value over several keys, or change the key only with update`,
-      { cause },
+  /** Whether a quorum confirms a write with these options. It is false while the region's default is unknown. */
+  #isDurable(options: WriteOptions | undefined): boolean {
+    const { core, region, defaults } = this.#calls
+    const code = options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
+    if (code !== DurabilityCode.region) return code !== DurabilityCode.one
+    return core.router.topology.regions.some(
+      ({ name, durability }) => name === region.name && durability !== 'one',
     )
+  }
+
+  /** Records the facts by which a timeout of this group, or of a call behind it, is explained. */
+  #onRead(): void {
+    const place = this.#place
+    if (place?.entry === undefined) return
+    const nowMs = this.#calls.core.clock.nowMs()
+    place.entry.queue.lastUpdateReadAtMs = nowMs
+    // The earlier calls have left the group most of its time, so they are not to blame if it times out.
+    if (nowMs <= this.#halfTimeMs) place.heldSinceMs = -1
+  }
+
+  /** Explains the timeout of a group that has had a conflict. */
+  #tooBusy(cause?: CacheError, hasWaitedInLine = false): CacheError {
+    const key = quoteKey(this.#key)
+    const text = hasWaitedInLine
+      ? `the update waited in vain for its turn at the key ${key}, which other clients update too: raise timeout, spread the value over several keys, or run \`ringcache status\` if other keys are slow too`
+      : `other writes kept changing the key ${key}, and the update has lost ${this.#conflictCount} times: raise timeout, spread the value over several keys, or change the key only with update`
+    return (this.#place && explainTimeout(this.#place)) ?? new CacheError('TIMEOUT', text, { cause })
   }
 }
 
@@ -208,6 +265,7 @@ class UpdateRead extends ReadCall {
   override enqueue(order: CallOrder): void {
     this.pending ??= order.enterWrite(this, 0, this.region, this.keyOf(), 0)
     this.pending.hasSteps = true
+    this.pending.region.queueOf(this.pending.key).hasHadUpdates = true
   }
 
   entriesOf(): StoredEntry[] {

@@ -4,7 +4,8 @@
  * is still the same. If it is not, the group asks the node for a turn, and starts over.
  *
  * Invariants:
- * - A group holds one place in the order of the calls on its key. A call joins only while nothing follows that place.
+ * - A group holds one place in the order of the calls on its key. A call joins only while nothing follows that place
+ *   but reads that it may pass (passed-reads.ts).
  * - No caller gets a result before the group's write is confirmed, because the result may rest on the other changes.
  * - A group starts over only if a node has said that its condition failed. Any error ends it.
  * - A group that has ended, or has no calls left, neither holds a turn nor waits for one.
@@ -29,6 +30,8 @@ const LOST_TIME_SHARE_MAX = 0.1
 interface Member {
   readonly change: Change
   readonly wishes: Wishes
+  /** How many of the reads that the group has passed were made before this call. */
+  readonly earlierReadCount: number
   readonly settle: (result: Settled) => void
 }
 
@@ -108,7 +111,7 @@ class Group {
       (options?.accessControl === undefined) === (this.#options?.accessControl === undefined) &&
       lostMs >= 0 &&
       lostMs <= core.timeoutMs(options) * LOST_TIME_SHARE_MAX &&
-      this.#steps.isLastOfKey()
+      this.#steps.tryJoin(options)
     )
   }
 
@@ -126,7 +129,7 @@ class Group {
         if ('error' in result) reject(result.error)
         else resolve(result.value)
       }
-      const member = { change, wishes, settle }
+      const member = { change, wishes, earlierReadCount: this.#steps.passedReads.count, settle }
       const stopWatching =
         signal &&
         signals.watch(signal, (reason) => {
@@ -149,6 +152,7 @@ class Group {
       }
     } catch (error) {
       this.#steps.giveUpTurn()
+      this.#steps.passedReads.onFailure(error)
       this.#steps.leaveOrder(error)
       for (const { settle } of this.#members)
         settle({ error: this.#calls.failure(error, 'update', this.#key) })
@@ -163,10 +167,13 @@ class Group {
     const draft = await Draft.of(this.#calls, this.#key, await this.#steps.read())
     // A change may call `update` itself, which must begin another group.
     this.#state = 'writing'
-    const results = [...this.#members].map(({ change, wishes, settle }) => ({
-      settle,
-      result: draft.apply(change, wishes),
-    }))
+    const { passedReads } = this.#steps
+    passedReads.beginAttempt()
+    const results = [...this.#members].map(({ change, wishes, earlierReadCount, settle }) => {
+      passedReads.assign(draft.value, earlierReadCount)
+      return { settle, result: draft.apply(change, wishes) }
+    })
+    passedReads.assign(draft.value)
     const outcome = await this.#steps.write(draft, this.#options)
     if (outcome === 'conflict') {
       this.#state = 'reading'
@@ -174,6 +181,7 @@ class Group {
     }
     this.#steps.leaveOrder(outcome)
     for (const { settle, result } of results) settle(result)
+    if (draft.isChanged) passedReads.answer()
     return true
   }
 

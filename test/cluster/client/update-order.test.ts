@@ -14,13 +14,16 @@ async function open(options: ConnectOptions = {}) {
   const [far, other] = [await cluster.connect(options, 'far'), await cluster.connect({}, 'other')]
   await cluster.run(Promise.all([far.keys(), other.keys()]))
   cluster.network.setRoundTrip('far', 20)
-  const after = <T>(ms: number, call: () => Promise<T>) =>
+  const delayed = <T>(ms: number, call: () => Promise<T>) =>
     new Promise<T>((resolve) => cluster.time.after(ms, () => resolve(call())))
-  return { cluster, far, other, after, run: <T>(promise: Promise<T>) => cluster.run(promise) }
+  return { cluster, far, other, delayed, run: <T>(promise: Promise<T>) => cluster.run(promise) }
 }
 
 const add = (cache: Cache, key: string, item: unknown, options = {}) =>
   cache.update<unknown[]>(key, (items = []) => [...items, item], options)
+
+const times = <T>(count: number, make: (at: number) => T) =>
+  Array.from({ length: count }, (_, at) => make(at))
 
 const INVALIDATIONS: Readonly<Record<string, (cache: Cache, key: string) => Promise<unknown>>> = {
   tags: (cache) => cache.invalidateTags('x'),
@@ -70,7 +73,7 @@ describe('an invalidation after updates that nobody awaits', () => {
   it.each(Object.keys(INVALIDATIONS))(
     'loses no change and spares none if another client competes: %s',
     async (name) => {
-      const { far, other, after, run } = await open()
+      const { far, other, delayed, run } = await open()
       for (let ms = 5; ms <= 125; ms += isFull ? 5 : 15) {
         const key = `key:${ms}:`
         const tagged = { tags: 'x' }
@@ -80,7 +83,7 @@ describe('an invalidation after updates that nobody awaits', () => {
             far.getEntry(key),
             add(far, key, 'second', tagged),
             INVALIDATIONS[name]?.(far, key),
-            after(ms, () => add(other, key, 'third')),
+            delayed(ms, () => add(other, key, 'third')),
           ]),
         )
         const isThirdLast = third.length === 1 && !first.includes('third')
@@ -94,7 +97,7 @@ describe('an invalidation after updates that nobody awaits', () => {
   it('does not wait for an update of a key that its pattern leaves out, and can be aborted', async () => {
     const { far, run } = await open()
     const [ended, abort] = [[] as string[], new AbortController()]
-    const updates = Array.from({ length: 8 }, (_, at) => far.touch('k') && add(far, 'k', at))
+    const updates = times(8, (at) => [far.touch('k'), add(far, 'k', at)]).flat()
     const calls = [
       Promise.all(updates).then(() => ended.push('updates')),
       far.invalidate('pattern', 'page:*').then(() => ended.push('pattern')),
@@ -117,5 +120,130 @@ describe('an invalidation after updates that nobody awaits', () => {
       ]),
     )
     expect(await run(far.get('k'))).toEqual([2, 3])
+  })
+})
+
+describe('reads between updates that nobody awaits', () => {
+  const count = (cache: Cache, options = {}) => cache.update<number>('k', (sum = 0) => sum + 1, options)
+  const codeOf = (call: Promise<unknown>) => call.catch(({ code }) => code)
+
+  it.each<[string, ConnectOptions, (cache: Cache) => Promise<unknown>]>([
+    ['get', {}, (cache) => cache.get('k')],
+    ['get with a near cache', { nearCache: true }, (cache) => cache.get('k')],
+    ['a linearizable get', {}, (cache) => cache.get('k', { read: 'linearizable' })],
+    ['mget', {}, (cache) => cache.mget(['other', 'k']).then((values) => values[1])],
+  ])('see exactly the earlier updates, which share one write: %s', async (_, options, read) => {
+    const { far, run } = await open(options)
+    const before = await run(far.set('k', 0))
+    const results = await run(Promise.all(times(50, () => Promise.all([count(far), read(far)]))))
+    expect(results).toEqual(times(50, (at) => [at + 1, at + 1]))
+    expect((await run(far.getEntry('k')))?.version.sequence).toBe(before.sequence + 1)
+  })
+
+  it('do not keep the updates from sharing one write if they may see later writes', async () => {
+    const { far, run } = await open()
+    const before = await run(far.set('k', 0))
+    await run(
+      Promise.all(
+        times(20, () => [count(far), far.getOrSet('k', () => -1), far.get('k', { read: 'replica' })]).flat(),
+      ),
+    )
+    expect(await run(far.getEntry('k'))).toMatchObject({
+      value: 20,
+      version: { sequence: before.sequence + 1 },
+    })
+  })
+
+  it('go to the node if they ask for more durability than the updates have', async () => {
+    const { far, run } = await open({ durability: 'one' })
+    const before = await run(far.set('k', 0))
+    await run(Promise.all([count(far), far.get('k', { read: 'majority' }), count(far)]))
+    expect((await run(far.getEntry('k')))?.version.sequence).toBe(before.sequence + 2)
+  })
+
+  it('get the values of the attempt that was stored, each as a copy of its own', async () => {
+    const { far, other, delayed, run } = await open()
+    const calls = [
+      add(far, 'k', 1),
+      far.get('k'),
+      far.get('k'),
+      add(far, 'k', 2),
+      delayed(15, () => add(other, 'k', 0)),
+    ]
+    const [, first, second, last] = await run(Promise.all(calls))
+    expect([first, second, last]).toEqual([
+      [0, 1],
+      [0, 1],
+      [0, 1, 2],
+    ])
+    expect(first).not.toBe(second)
+  })
+
+  it('keep their signals, and do not see an update that was aborted', async () => {
+    const { far, run } = await open()
+    const abort = new AbortController()
+    const { signal } = abort
+    const calls = [
+      count(far),
+      far.get('k', { signal }),
+      count(far, { signal }),
+      far.get('k'),
+      count(far),
+      far.get('k'),
+      count(far, { signal }),
+    ].map(codeOf)
+    abort.abort()
+    expect(await run(Promise.all(calls))).toEqual([1, 'ABORTED', 'ABORTED', 1, 2, 2, 'ABORTED'])
+  })
+
+  it('fail instead of seeing a later update if the write is not confirmed', async () => {
+    const { cluster, far, delayed, run } = await open()
+    const soon = { timeout: 200 }
+    const calls = [count(far, soon), far.get('k'), count(far, soon)].map(codeOf)
+    const release = await run(delayed(25, async () => cluster.network.hold(({ to }) => to === 'far')))
+    cluster.time.after(300, release)
+    expect(await run(Promise.all(calls))).toEqual(['OUTCOME_UNKNOWN', 'UNAVAILABLE', 'OUTCOME_UNKNOWN'])
+    expect(await run(far.get('k'))).toBe(2)
+  })
+})
+
+describe('the error about a busy key', () => {
+  const messagesOf = async (calls: readonly Promise<unknown>[]) =>
+    (await Promise.allSettled(calls)).flatMap((result) =>
+      'reason' in result ? [result.reason.message as string] : [],
+    )
+
+  it.each<[string, ConnectOptions]>([
+    ['timed out', { timeout: 500 }],
+    ['maxPending', { maxPending: 401 }],
+  ])("names the client's own updates if other calls keep them apart: %s", async (consequence, options) => {
+    const { far, run } = await open(options)
+    const calls = times(220, (at) => [add(far, 'k', at), far.getEntry('k')]).flat()
+    const messages = (await run(messagesOf(calls))).filter((message) => message.includes('too busy'))
+    expect(messages).toContainEqual(expect.stringContaining(consequence))
+    for (const message of messages) expect(message).toContain('An update takes two round trips')
+  })
+
+  it('names the other clients if an update, and a read behind it, wait for a turn', async () => {
+    const { cluster, far, other, delayed, run } = await open()
+    const slow = await cluster.connect({}, 'slow')
+    await run(slow.keys())
+    cluster.network.setRoundTrip('slow', 200)
+    // The slow client loses at 300 ms and holds the turn from 500 ms to 900 ms.
+    const competitors = [add(slow, 'k', 'slow'), delayed(150, () => add(other, 'k', 'other'))]
+    const calls = delayed(510, () =>
+      messagesOf([add(far, 'k', 'far', { timeout: 200 }), far.get('k', { timeout: 150 })]),
+    )
+    expect((await run(Promise.all([calls, ...competitors])))[0]).toEqual([
+      expect.stringContaining('waited in vain for its turn'),
+      expect.stringContaining('had to wait for other clients'),
+    ])
+  })
+
+  it('is not given if the node stops answering', async () => {
+    const { cluster, far, delayed, run } = await open({ timeout: 500 })
+    const messages = messagesOf([add(far, 'k', 1), far.getEntry('k'), add(far, 'k', 2)])
+    await run(delayed(25, async () => cluster.network.hold(({ to }) => to === 'far')))
+    expect(await run(messages)).toEqual(times(3, () => expect.not.stringContaining('too busy')))
   })
 })
