@@ -156,6 +156,6 @@ function plainEntry({ value, tags, ttlRemaining, stale }: Entry<unknown>): unkno
 /** Returns a copy, and changes the original as any caller may. No other call must see that change. */
 function takeValue(value: unknown): unknown {
   const copy = structuredClone(value)
-  if (Array.isArray(value)) value.push('changed by its reader')
+  if (Array.isArray(value) && !Object.isFrozen(value)) value.push('changed by its reader')
   return copy
 }

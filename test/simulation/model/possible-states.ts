@@ -3,8 +3,8 @@
  * exceptions that the documentation allows:
  *
  * - The call of another client takes effect once, at any point.
- * - An invalidation may reach a key before earlier calls do, unless one of them is an `update`. It also removes what
- *   those calls write.
+ * - An invalidation may reach a key before earlier calls do, but not before an `update` of that key. It also
+ *   removes what those calls write.
  *
  * So the model can be in several states. Each call keeps the states that explain its result, and a burst is wrong if none
  * is left.
@@ -31,8 +31,14 @@ interface State {
   readonly rival: EndedCall | undefined
 }
 
+/** An invalidation that has reached one key early. */
+interface Overtaking {
+  readonly key: string
+  readonly invalidation: Call
+}
+
 /** Reads do not wait for each other, so the state that one has seen does not bind the next. */
-const READS: readonly Method[] = ['get', 'getEntry', 'has', 'ttl', 'mget']
+const READS: readonly Method[] = ['get', 'getEntry', 'has', 'ttl', 'mget', 'peek']
 
 export class PossibleStates {
   #models: readonly ReferenceModel[]
@@ -44,21 +50,21 @@ export class PossibleStates {
   check(nowMs: number, ended: readonly EndedCall[], rival: EndedCall | undefined): Mismatch | undefined {
     for (const model of this.#models) model.nowMs = nowMs
     const steps = ended.flatMap(stepsOf)
-    const invalidation = steps.find(({ call }) => INVALIDATIONS.includes(call.method))?.call
-    const lastUpdate = steps.findLastIndex(({ call }) => call.method === 'update')
+    const calls = steps.map(({ call }) => call)
     const isAlone = steps.length === 1 && rival === undefined
     let states: State[] = this.#models.map((model) => ({ model, rival }))
     for (const [i, { call, result }] of steps.entries()) {
-      const overtaking = i > lastUpdate && call !== invalidation ? invalidation : undefined
+      const possible = overtakings(calls, i)
       const allowed: unknown[] = []
       const explains = ({ model }: State): boolean => {
         allowed.push(callModel(model, call))
         // The count of `clear` is exact only if no write overlaps it.
-        return (call.method === 'clear' && !isAlone) || isDeepStrictEqual(allowed.at(-1), result)
+        if (call.method === 'clear' && !isAlone) return true
+        return (call.method === 'peek' && result === undefined) || isDeepStrictEqual(allowed.at(-1), result)
       }
       states = distinct(
         states.flatMap((state) => {
-          const next = statesBefore(call, state, overtaking).filter(explains)
+          const next = statesBefore(state, possible).filter(explains)
           return READS.includes(call.method) && next.length > 0 ? [state] : next
         }),
       )
@@ -79,20 +85,36 @@ function stepsOf(ended: EndedCall): EndedCall[] {
   return partsOf(call).map((part, i) => ({ call: part, result: (result as unknown[])[i] }))
 }
 
-/** Returns copies of the state in which the call may find the cache. */
-function statesBefore(call: Call, state: State, invalidation: Call | undefined): State[] {
-  const overtaken = (states: State[]): State[] => {
-    if (invalidation === undefined) return states
-    const all = [...states]
-    for (const key of keysOf(call)) all.push(...all.map((one) => invalidated(one, key, invalidation)))
-    return all
-  }
+/** Returns the ways in which the invalidation that ends a burst may take effect before the step with this index. */
+function overtakings(calls: readonly Call[], index: number): Overtaking[] {
+  const invalidation = calls.at(-1) as Call
+  if (!INVALIDATIONS.includes(invalidation.method)) return []
+  const overtakable = calls.slice(0, -1).filter(({ method }) => method !== 'update')
+  const keys = (index === calls.length - 1 ? overtakable : [calls[index] as Call]).flatMap(keysOf)
+  const awaited = calls.slice(index).flatMap((call) => (call.method === 'update' ? keysOf(call) : []))
+  // An invalidation that leaves stale entries may remove the entry of an overtaken write altogether.
+  const isStale = invalidation.method === 'invalidateTags' && invalidation.args.length > 1
+  const forms = isStale
+    ? [invalidation, { ...invalidation, args: invalidation.args.slice(0, 1) }]
+    : [invalidation]
+  return [...new Set(keys)]
+    .filter((key) => !awaited.includes(key))
+    .flatMap((key) => forms.map((form) => ({ key, invalidation: form })))
+}
+
+/** Returns copies of the state in which the next call may find the cache. */
+function statesBefore(state: State, possible: readonly Overtaking[]): State[] {
+  const overtaken = (states: State[]): State[] =>
+    possible.reduce(
+      (all, overtaking) => distinct(all.concat(all.map((one) => invalidated(one, overtaking)))),
+      states,
+    )
   const withoutRival = overtaken([state])
   const all = [...withoutRival, ...overtaken(withoutRival.flatMap(afterRival))]
   return all.map(({ model, rival }) => ({ model: model.fork(), rival }))
 }
 
-function invalidated({ model, rival }: State, key: string, invalidation: Call): State {
+function invalidated({ model, rival }: State, { key, invalidation }: Overtaking): State {
   const [whole, partial] = [model.fork(), model.fork()]
   callModel(whole, invalidation)
   const entry = whole.entries.get(key)

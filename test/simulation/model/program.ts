@@ -14,10 +14,12 @@ export interface Setup {
   /** The round trip of the client `a`, if that is further from the nodes than the client `b`. */
   readonly distanceMs: number | undefined
   readonly serializer: 'msgpack' | 'json' | 'custom'
+  readonly isEncrypted: boolean
   readonly client: {
+    readonly compression?: false
     readonly ttl?: number
     readonly keyPrefix?: string
-    readonly nearCache?: true | { readonly mode: 'update' }
+    readonly nearCache?: (typeof NEAR_CACHES)[number]
   }
   readonly region: {
     readonly ttlMs?: number
@@ -49,7 +51,13 @@ export interface Program {
 /** The first three keys share a partition, so that they can be in an atomic group. */
 const KEYS = ['{g}:a', '{g}:a:1', '{g}:b', 'x', 'y']
 const TAGS = ['t', 'u', 'v']
+const NEAR_CACHES = [true, { mode: 'update' }, { values: 'frozen' }] as const
 const PATTERNS = ['*', '{g}:a*', '{g}:?', '?']
+
+/** A value of this length is compressed, and a near cache gets no update of it. */
+const LONG_LENGTH = 3000
+/** A value of this length is transferred in pieces. */
+const LARGE_LENGTH = 70_000
 
 export const INVALIDATIONS: readonly Method[] = ['invalidateTags', 'invalidate', 'clear']
 /** Later calls do not wait for these calls, so each is the last of its burst. */
@@ -63,7 +71,18 @@ export const METHODS: readonly Method[] = [
   ...IN_BATCH,
   ...LAST_IN_BURST,
   ...SCANS,
-  ...(['getEntry', 'ttl', 'decrement', 'update', 'mget', 'mset', 'mdelete', 'batch', 'atomic'] as const),
+  ...([
+    'getEntry',
+    'peek',
+    'ttl',
+    'decrement',
+    'update',
+    'mget',
+    'mset',
+    'mdelete',
+    'batch',
+    'atomic',
+  ] as const),
 ]
 
 export function drawProgram(seed: number): Program {
@@ -77,6 +96,7 @@ class Draw {
   readonly #methods: readonly Method[]
   /** How often a call has each of its options. */
   readonly #optionShare: number
+  readonly #longTextLength: number
   #lastId = 0
 
   constructor(seed: number) {
@@ -87,6 +107,9 @@ class Draw {
     const favoured = this.#chance(0.5) ? (['update', 'update', 'update', 'invalidateTags'] as const) : []
     this.#methods = [...ALWAYS_USED, ...favoured, ...this.#some(METHODS, 2, 14)]
     this.#optionShare = this.#pick([0.2, 0.4, 0.7])
+    // An atomic group refuses large values.
+    this.#longTextLength =
+      !this.#methods.includes('atomic') && this.#chance(0.15) ? LARGE_LENGTH : LONG_LENGTH
   }
 
   program(): Program {
@@ -104,14 +127,18 @@ class Draw {
   }
 
   #setup(): Setup {
-    const nodes = this.#pick(['embedded', 1, 3, 3] as const)
-    const nearCache = this.#pick([undefined, undefined, undefined, true, true, { mode: 'update' }] as const)
+    const nodes = this.#pick(['embedded', 1, 1, 3, 3] as const)
+    const nearCache =
+      this.#methods.includes('peek') || this.#chance(0.35) ? this.#pick(NEAR_CACHES) : undefined
     return {
       nodes,
       latencyMaxMs: this.#pick([0, 0.2, 2]),
-      distanceMs: this.#pick([undefined, undefined, 20]),
+      distanceMs: this.#pick([undefined, undefined, 10]),
       serializer: this.#pick(['msgpack', 'msgpack', 'json', 'custom'] as const),
+      // An atomic group cannot compare encrypted values.
+      isEncrypted: !this.#methods.includes('atomic') && this.#chance(0.15),
       client: {
+        ...(this.#longTextLength === LARGE_LENGTH && { compression: false }),
         ...this.#maybe({ ttl: this.#duration() }, 0.3),
         ...this.#maybe({ keyPrefix: 'app:' }, 0.2),
         ...(nearCache && { nearCache }),
@@ -169,17 +196,17 @@ class Draw {
     const ttl = this.#maybe({ ttl: this.#ttl() })
     const tags = this.#maybe({ tags: this.#some(this.#tags, 1, 2).sort() })
     const stored = { ...ttl, ...tags, ...this.#maybe({ grace: this.#duration() }) }
-    const stale = this.#maybe({ allowStale: true })
+    const read = this.#maybe(this.#chance(0.7) ? { allowStale: true } : tags)
     const counter = { ...ttl, ...this.#maybe({ initial: 10 }) }
     const version = this.#pick(['version', 'valueVersion'])
     switch (method) {
       case 'get':
-        return [key, { ...this.#maybe(stale), ...this.#maybe({ fallback: 'fallback' }, 0.1) }]
+        return [key, { ...this.#maybe(read), ...this.#maybe({ fallback: 'fallback' }, 0.1) }]
       case 'getEntry':
       case 'has':
-        return [key, stale]
+        return [key, read]
       case 'mget':
-        return [this.#someKeys(), this.#maybe(stale)]
+        return [this.#someKeys(), this.#maybe(read)]
       case 'set': {
         const when = this.#maybe({ when: this.#pick(['absent', 'present', version]) }, 0.3)
         return [key, this.#value(), isInGroup ? { ...ttl, ...tags } : { ...stored, ...when }]
@@ -248,6 +275,7 @@ class Draw {
         return this.#some(PATTERNS, 0, 1)
       case 'clear':
         return []
+      case 'peek':
       case 'ttl':
       case 'touch':
       case 'getAndDelete':
@@ -259,8 +287,7 @@ class Draw {
   /** Most values are unique, so that a result shows which write it stems from. No number equals a counter. */
   #value(): unknown {
     const id = ++this.#lastId
-    // The longer text is compressed, and is too large for the update of a near cache.
-    const text = `${id}`.padEnd(this.#pick([1, 1, 3000]), ' and so on')
+    const text = `${id}`.padEnd(this.#pick([1, this.#longTextLength, this.#longTextLength]), ' and so on')
     return this.#pick([[id], [id], id * 100 + 0.5, text, 'common', null, { id, at: new Date(id) }])
   }
 

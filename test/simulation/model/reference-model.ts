@@ -57,18 +57,22 @@ export class Refusal extends Error {
 }
 
 interface Entry {
+  /** The value is `undefined` in the entry that `negativeTtl` stores. */
   readonly value: unknown
-  /** An `absence` is the record of a load that found nothing. */
-  readonly kind: 'value' | 'counter' | 'absence'
+  readonly isCounter: boolean
   readonly tags: readonly string[]
   /** The entry's own time to live, which `touch` restarts. */
   readonly ttlMs: number
   /** From this time on, the entry is stale for `graceMs`, and then gone. */
   readonly expiresAtMs: number
   readonly graceMs: number
+  /** The tags that were invalidated after the value was written. A read that names one of them misses. */
+  readonly invalidatedTags: readonly string[]
   /** The versions that have not changed since `noteVersion` read them. */
   readonly noted: readonly NotedVersion[]
 }
+
+const JUST_WRITTEN = { invalidatedTags: [], noted: [] } as const
 
 export class ReferenceModel {
   nowMs = 0
@@ -89,8 +93,8 @@ export class ReferenceModel {
   }
 
   get(key: string, options: Options = {}): unknown {
-    const entry = this.#read(key, options)
-    return entry === undefined ? options.fallback : entry.value
+    const value = this.#read(key, options)?.value
+    return value === undefined ? options.fallback : value
   }
 
   getEntry(key: string, options: Options = {}): unknown {
@@ -104,6 +108,11 @@ export class ReferenceModel {
     const entry = this.#read(key)
     if (entry !== undefined) this.entries.set(key, { ...entry, noted: ['version', 'valueVersion'] })
     return this.getEntry(key)
+  }
+
+  /** Returns the value that a near cache holds, if it holds one. */
+  peek(key: string): unknown {
+    return this.get(key)
   }
 
   has(key: string, options: Options = {}): boolean {
@@ -152,17 +161,18 @@ export class ReferenceModel {
     })
     if (verdict === 'skip') return old?.value
     if (verdict === 'delete') return void this.entries.delete(key)
-    if (old === undefined) {
+    if (old?.value === undefined) {
       this.#store(key, value, options)
       return value
     }
+    if (old.isCounter && (typeof value !== 'number' || options.tags)) throw new Refusal('WRONG_TYPE')
     this.entries.set(key, {
       ...old,
       ...(options.ttl !== undefined && this.#lifetime(options.ttl)),
       value: this.#settings.roundTrip(value),
       tags: options.tags ?? old.tags,
       graceMs: options.grace ?? old.graceMs,
-      noted: [],
+      ...JUST_WRITTEN,
     })
     return value
   }
@@ -210,10 +220,10 @@ export class ReferenceModel {
   ): { value: number; ttl: number; created: boolean } | undefined {
     const old = this.#read(key)
     if (old === undefined && options.when === 'present') return undefined
-    if (old !== undefined && old.kind !== 'counter') throw new Refusal('WRONG_TYPE')
+    if (old !== undefined && !old.isCounter) throw new Refusal('WRONG_TYPE')
     const start = (old?.value ?? options.initial ?? 0) as number
     const value = Math.max(start + by, Math.min(start, options.min ?? -NEVER))
-    if (old === undefined) this.#store(key, value, options, 'counter')
+    if (old === undefined) this.#store(key, value, options, true)
     else this.entries.set(key, { ...old, value, noted: [] })
     if (old !== undefined && options.restartTtl) this.getAndTouch(key, options)
     return { value, ttl: this.ttl(key) as number, created: old === undefined }
@@ -248,7 +258,7 @@ export class ReferenceModel {
   }
 
   getOrSet(key: string, load: Loader, options: Options = {}): unknown {
-    if (!this.#needsLoad(key, options)) return this.get(key)
+    if (!options.fresh && this.has(key)) return this.get(key)
     const previous = this.#read(key, { allowStale: true })
     let stored = options
     let isSkipped = false
@@ -281,8 +291,13 @@ export class ReferenceModel {
   }
 
   invalidateTags(tags: readonly string[], { mode, expireAfter = NEVER }: Options = {}): void {
-    for (const [key, entry] of this.entries)
+    for (const [key, entry] of this.entries) {
+      this.entries.set(key, {
+        ...entry,
+        invalidatedTags: [...new Set([...entry.invalidatedTags, ...tags])].sort(),
+      })
       if (entry.tags.some((tag) => tags.includes(tag))) this.#remove(key, mode === 'stale' ? expireAfter : 0)
+    }
   }
 
   invalidate(strategy: 'tag' | 'pattern' | 'cascade', target: string): void {
@@ -294,14 +309,14 @@ export class ReferenceModel {
   }
 
   clear(): number {
-    const count = this.keys().length
+    const count = [...this.entries.keys()].filter((key) => this.has(key, { allowStale: true })).length
     this.entries.clear()
     return count
   }
 
-  #read(key: string, { allowStale }: Options = {}): Entry | undefined {
+  #read(key: string, { allowStale, tags = [] }: Options = {}): Entry | undefined {
     const entry = this.entries.get(key)
-    if (entry === undefined || entry.kind === 'absence') return undefined
+    if (entry === undefined || tags.some((tag) => entry.invalidatedTags.includes(tag))) return undefined
     return this.nowMs < entry.expiresAtMs + (allowStale ? entry.graceMs : 0) ? entry : undefined
   }
 
@@ -317,25 +332,21 @@ export class ReferenceModel {
     return this.#settings.clientTtlMs ?? this.#settings.regionTtlMs
   }
 
-  #store(key: string, value: unknown, options: Options, kind: Entry['kind'] = 'value'): void {
+  #store(key: string, value: unknown, options: Options, isCounter = false): void {
     this.entries.set(key, {
-      value: kind === 'value' ? this.#settings.roundTrip(value) : value,
-      kind,
+      value: value === undefined ? value : this.#settings.roundTrip(value),
+      isCounter,
       tags: [...new Set(options.tags)].sort(),
       ...this.#lifetime(options.ttl ?? this.#defaultTtlMs() ?? NEVER),
       graceMs: options.grace ?? 0,
-      noted: [],
+      ...JUST_WRITTEN,
     })
   }
 
-  #needsLoad(key: string, { fresh }: Options): boolean {
-    return fresh === true || (this.entries.get(key)?.expiresAtMs ?? 0) <= this.nowMs
-  }
-
   #storeLoaded(key: string, value: unknown, options: Options): void {
-    const { ttl = this.#defaultTtlMs() ?? LOAD_TTL_MS, negativeTtl, tags = [] } = options
+    const { ttl = this.#defaultTtlMs() ?? LOAD_TTL_MS, negativeTtl } = options
     if (value !== undefined) this.#store(key, value, { ...options, ttl })
-    else if (negativeTtl !== undefined) this.#store(key, value, { ttl: negativeTtl, tags }, 'absence')
+    else if (negativeTtl !== undefined) this.#store(key, value, { ...options, ttl: negativeTtl })
     else this.entries.delete(key)
   }
 

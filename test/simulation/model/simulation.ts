@@ -10,6 +10,7 @@ import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { openEmbedded } from '../../support/clients/embedded-client.ts'
+import { keysText } from '../../support/clients/encryption-keys.ts'
 import { noCoverage } from '../harness/coverage.ts'
 import type { RunOptions } from '../harness/scenario.ts'
 import type { SimulationReport } from '../harness/simulation.ts'
@@ -142,14 +143,24 @@ async function deploy(seed: number, setup: Setup): Promise<Deployment> {
   const { nodes, latencyMaxMs, distanceMs, region } = setup
   const serializer =
     setup.serializer === 'custom' ? { encode: serialize, decode: deserialize } : setup.serializer
-  const options: ConnectOptions = { ...setup.client, serializer }
+  const options: ConnectOptions = {
+    ...setup.client,
+    serializer,
+    ...(setup.isEncrypted && { encryption: { keys: keysText('model') } }),
+  }
   if (nodes === 'embedded') {
     const { time, cache, run } = await openEmbedded(options, true, region)
     cache.on('loaderError', () => {})
     return { time, clients: { a: cache, b: cache }, traceHash: () => '', close: () => run(cache.close()) }
   }
   const network = { latencyMinMs: latencyMaxMs / 10, latencyMaxMs, slowShare: 0 }
-  const cluster = await createTestCluster({ seed, nodes, network, regions: [region] })
+  const cluster = await createTestCluster({
+    seed,
+    nodes,
+    network,
+    node: { partitionCount: 4 },
+    regions: [region],
+  })
   const clients = { a: await cluster.connect(options, 'a'), b: await cluster.connect(options, 'b') }
   for (const cache of Object.values(clients)) cache.on('loaderError', () => {})
   if (distanceMs !== undefined) cluster.network.setRoundTrip('a', distanceMs)

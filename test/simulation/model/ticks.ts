@@ -3,12 +3,12 @@
  * are made only at the start of a tick, and every duration ends between the calls of two ticks.
  */
 
-export const TICK_MS = 7000
+export const TICK_MS = 3625
 /**
  * All calls of a tick end within this time. Every duration is this much longer than a whole number of ticks, as is the
  * default time to live of a loaded value. A time to live plus a grace period then also ends before a tick begins.
  */
-export const CALLS_MS_MAX = 2000
+export const CALLS_MS_MAX = 1000
 
 export function durationMs(ticks: number): number {
   return ticks * TICK_MS + CALLS_MS_MAX
