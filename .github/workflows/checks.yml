@@ -66,6 +66,7 @@ jobs:
           - npm run simulate -- --sites --seeds 200
           - npm run simulate -- --steady --seeds 1000
           - npm run simulate -- --planned --seeds 1000
+          - npm run simulate -- --model --seeds 10000
           - npm run fuzz -- --minutes 30
           - PROPERTY_SEED=random npm run test:full -- --project unit --project cluster
     steps:

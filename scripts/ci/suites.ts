@@ -234,7 +234,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'soak-calls',
     minutes: 8,
-    files: below('test/simulation', 'call-order/ client/ steady/'),
+    files: below('test/simulation', 'call-order/ client/ model/ steady/'),
     covers: below(
       'src',
       'client/calls/ client/connection/ client/searches/ consensus/ control/ membership/ replication/ topology/',

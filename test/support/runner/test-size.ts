@@ -53,7 +53,7 @@ export const FAST_FILES: readonly string[] = [
   'integration/nodes/kill.test.ts',
   ...testsIn(
     'simulation',
-    'security/access guarantees/guarantees membership/membership guarantees/random-runs',
+    'security/access guarantees/guarantees membership/membership guarantees/random-runs model/model',
   ),
 ]
 
