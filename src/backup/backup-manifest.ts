@@ -19,6 +19,7 @@
  * - Format 4 is encrypted.
  * - Format 5 adds the logical timestamps that order writes and tag invalidations, and may be encrypted.
  * - Format 6 adds `clear` operations that have not finished removing their entries.
+ * - Format 7 adds entries with a recorded time to live.
  *
  * FORMAT_MIN never rises, so every release reads the backups of all earlier releases.
  */
@@ -34,7 +35,7 @@ import { hasFormat, isSummary, type PartitionSummary } from '../snapshot/manifes
 import type { SecurityRecord } from '../topology/security-record.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
-const FORMAT = 6
+const FORMAT = 7
 /** The oldest format that a node reads. It never rises, because stored data must open in every later release. */
 export const FORMAT_MIN = 1
 /** The size limit for a JSON metadata file. Each partition takes about 2 KiB in a part's metadata. */

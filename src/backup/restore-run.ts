@@ -14,6 +14,7 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, throwIfAborted, toCacheError } from '../kernel/errors.ts'
+import { ownTtlMs } from '../replication/log/own-ttl.ts'
 import type { StoredEntry } from '../snapshot/entry-record.ts'
 import type { EntrySink } from '../snapshot/partition-reader.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
@@ -50,6 +51,8 @@ export interface RestoredEntry {
   readonly createdAtMs: number
   /** The expiry time, or 0 if the entry never expires. */
   readonly expiresAtMs: number
+  /** The entry's own time to live, which `touch` restarts, or 0 if it has none or the backup does not say. */
+  readonly ttlMs: number
   /** The grace period, which is the time just before `expiresAtMs` during which the entry is stale. */
   readonly graceMs: number
   readonly tags: readonly string[]
@@ -402,6 +405,7 @@ function ownCopy({ bytes, set }: StoredEntry): Omit<RestoredEntry, 'value'> {
     codec,
     createdAtMs,
     expiresAtMs,
+    ttlMs: ownTtlMs(set),
     graceMs,
     tags,
     roles,

@@ -122,6 +122,8 @@ export class Engine extends EntryReader {
    * feature.
    */
   keepsValueVersions = false
+  /** Whether a primary may record the time to live of entries. The flag is false until all nodes support that. */
+  recordsTtls = false
   /**
    * The size of a large value that is waiting for the node to free memory. The field is reset to 0 once a value of that
    * size is allocated.
@@ -362,10 +364,17 @@ export class Engine extends EntryReader {
 
   /**
    * Changes the entry's expiry time and version. An `expiresAtMs` of 0 means that the entry never expires.
+   * @param ttlMs the time to live that is recorded with the entry, or 0 for no record
    * @throws CacheError OVERLOADED
    */
-  setExpiry(e: EntryIndex, expiresAtMs: number, versionEpoch: number, versionSequence: number): void {
-    this.#writer.setExpiry(e, expiresAtMs, versionEpoch, versionSequence, this.keepsValueVersions)
+  setExpiry(
+    e: EntryIndex,
+    expiresAtMs: number,
+    versionEpoch: number,
+    versionSequence: number,
+    ttlMs = 0,
+  ): void {
+    this.#writer.setExpiry(e, expiresAtMs, versionEpoch, versionSequence, ttlMs, this.keepsValueVersions)
   }
 
   remove(e: EntryIndex, reason?: RemovalReason): void {

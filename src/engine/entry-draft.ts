@@ -42,6 +42,8 @@ export class EntryDraft {
   stamp = 0
   /** The expiry time, or 0 if the entry never expires. */
   expiresAtMs = 0
+  /** The time to live that is recorded with the entry, or 0 for no record. The engine only stores it. */
+  ttlMs = 0
   /** The length of the grace period before `expiresAtMs`, in which the entry is stale, or 0 for no grace period. */
   graceMs = 0
   /** The encoded tags, which are stored unchanged and may take at most 65,535 bytes. */
@@ -55,7 +57,7 @@ export class EntryDraft {
     this.key = this.value = this.tags = NOTHING
     this.keyStart = this.keyEnd = this.valueStart = this.valueEnd = this.tagsStart = this.tagsEnd = 0
     this.large = undefined
-    this.codec = this.tagCount = this.expiresAtMs = this.graceMs = 0
+    this.codec = this.tagCount = this.expiresAtMs = this.ttlMs = this.graceMs = 0
     this.valueEpoch = this.valueSequence = this.stamp = 0
     return this
   }

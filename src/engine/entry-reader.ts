@@ -222,6 +222,11 @@ export class EntryReader {
     return this.table.expiresAtMs(e)
   }
 
+  /** Returns the time to live that is recorded with the entry, or 0 if there is no record. */
+  recordedTtlMs(e: EntryIndex): number {
+    return this.table.ttlMs(e)
+  }
+
   /** Returns the length of the grace period before expiry, in which the entry is stale, or 0 for no grace period. */
   graceMs(e: EntryIndex): number {
     const location = this.table.location(e)

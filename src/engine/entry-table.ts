@@ -8,11 +8,12 @@
  * as the null link. Free entries have no location and form free lists through `next`, and empty chunks are released
  * (slot-pool.ts). Two more bytes hold the time of the entry's last use (eviction/use-times.ts).
  *
- * Three more columns are allocated per chunk, on demand:
+ * Four more columns are allocated per chunk, on demand:
  * - Expiry takes 16 bytes per entry (the time and two links of the timing wheel), once an entry in the chunk gets an
  *   expiry.
  * - The value's version takes 12 bytes, once the expiry of an entry in the chunk changes. Until then the value has the
  *   version of its entry.
+ * - The recorded time to live takes 8 bytes, once an entry in the chunk has one that its other times do not imply.
  * - The stamp, a logical timestamp that orders the write relative to tag invalidations, takes 8 bytes once a tag has
  *   been invalidated.
  */
@@ -69,6 +70,7 @@ const ROWS_BYTES = CHUNK_ENTRIES * 16
 const USES_BYTES = CHUNK_ENTRIES * 2
 const EXPIRY_BYTES = CHUNK_ENTRIES * 16
 const VALUE_VERSIONS_BYTES = CHUNK_ENTRIES * 12
+const TTLS_BYTES = CHUNK_ENTRIES * 8
 const STAMPS_BYTES = CHUNK_ENTRIES * 8
 
 export class EntryTable {
@@ -78,6 +80,7 @@ export class EntryTable {
   readonly #uses: (Uint16Array | undefined)[] = []
   readonly #expiry: (ExpiryChunk | undefined)[] = []
   readonly #valueVersions: (ValueVersionChunk | undefined)[] = []
+  readonly #ttls: (Float64Array | undefined)[] = []
   readonly #stamps: (Float64Array | undefined)[] = []
   /** The buffers behind the columns of each chunk. */
   readonly #buffers: Uint8Array[][] = []
@@ -110,7 +113,7 @@ export class EntryTable {
     const buffer = this.#allocate(chunk, ROWS_BYTES + USES_BYTES)
     this.#rows[chunk] = new Uint32Array(buffer, 0, ROWS_BYTES / 4).fill(NO_LOCATION)
     this.#uses[chunk] = new Uint16Array(buffer, ROWS_BYTES, CHUNK_ENTRIES)
-    this.#expiry[chunk] = this.#valueVersions[chunk] = this.#stamps[chunk] = undefined
+    this.#expiry[chunk] = this.#valueVersions[chunk] = this.#ttls[chunk] = this.#stamps[chunk] = undefined
     this.#slots.addChunk((e, nextFree) => this.setNext(e, nextFree), NIL + 1)
   }
 
@@ -122,7 +125,7 @@ export class EntryTable {
       this.#vacantRows ??= new Uint32Array((buffers.shift() as Uint8Array).buffer)
       this.#rows[chunk] = this.#vacantRows
       this.#uses[chunk] = undefined
-      this.#expiry[chunk] = this.#valueVersions[chunk] = this.#stamps[chunk] = undefined
+      this.#expiry[chunk] = this.#valueVersions[chunk] = this.#ttls[chunk] = this.#stamps[chunk] = undefined
       for (const buffer of buffers) {
         this.#bytes -= buffer.length
         this.#memory.add('engine', -buffer.length)
@@ -236,6 +239,22 @@ export class EntryTable {
     if (chunk === undefined) return
     chunk.epochs[e & CHUNK_MASK] = epoch
     chunk.sequences[e & CHUNK_MASK] = sequence
+  }
+
+  /** Allocates the column that `setTtlMs` needs for entry `e`. @throws CacheError OVERLOADED */
+  reserveTtl(e: EntryIndex): void {
+    const chunk = e >>> CHUNK_SHIFT
+    this.#ttls[chunk] ??= new Float64Array(this.#allocate(chunk, TTLS_BYTES))
+  }
+
+  ttlMs(e: EntryIndex): number {
+    const chunk = this.#ttls[e >>> CHUNK_SHIFT]
+    return chunk === undefined ? 0 : (chunk[e & CHUNK_MASK] as number)
+  }
+  /** Records the entry's time to live. Call `reserveTtl` before setting a duration other than 0. */
+  setTtlMs(e: EntryIndex, ttlMs: number): void {
+    const chunk = this.#ttls[e >>> CHUNK_SHIFT]
+    if (chunk !== undefined) chunk[e & CHUNK_MASK] = ttlMs
   }
 
   /** Allocates the column that `setStamp` needs for entry `e`. @throws CacheError OVERLOADED */

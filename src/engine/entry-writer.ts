@@ -109,6 +109,7 @@ export class EntryWriter {
     }
     const row = e === NIL ? this.#table.nextEntry : e
     if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(row)
+    if (draft.ttlMs !== 0) this.#table.reserveTtl(row)
     if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(row)
     if (draft.stamp !== 0) this.#table.reserveStamp(row)
     // Retain the new large value before the old value is released, because both may be the same object.
@@ -131,6 +132,7 @@ export class EntryWriter {
     toggle(p, hash, record, at)
     this.#count(p, region, cost)
     this.#table.setExpiresAtMs(e, draft.expiresAtMs)
+    this.#table.setTtlMs(e, draft.ttlMs)
     this.#table.setValueVersion(e, draft.valueEpoch, draft.valueSequence)
     this.#table.setStamp(e, draft.stamp)
     this.#invalidationStamps.observeStamp(draft.stamp)
@@ -149,6 +151,7 @@ export class EntryWriter {
     expiresAtMs: number,
     versionEpoch: number,
     versionSequence: number,
+    ttlMs: number,
     keepsValueVersion: boolean,
   ): void {
     invariant(expiresAtMs >= 0 && expiresAtMs <= EXPIRY_MS_MAX, 'an expiry out of range')
@@ -156,6 +159,7 @@ export class EntryWriter {
     const words = this.#log.wordsAt(location)
     const at = this.#log.wordOf(location)
     if (expiresAtMs !== 0) this.#table.reserveExpiry(e)
+    if (ttlMs !== 0) this.#table.reserveTtl(e)
     if (keepsValueVersion && this.#table.valueEpoch(e) === 0) {
       this.#table.reserveValueVersion(e)
       this.#table.setValueVersion(e, words[at + RECORD_EPOCH] as number, sequenceOf(words, at))
@@ -170,6 +174,7 @@ export class EntryWriter {
     toggle(p, hash, words, at)
     this.#wheel.cancel(e)
     this.#table.setExpiresAtMs(e, expiresAtMs)
+    this.#table.setTtlMs(e, ttlMs)
     if (p.primary && expiresAtMs !== 0) this.#wheel.schedule(e)
   }
 

@@ -469,6 +469,7 @@ export class Replicator {
         [...regionIds].filter((id) => this.#regions.get(id) === undefined),
       )
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
+    this.#engine.recordsTtls = isSupported(topology, 'ownTtls')
     this.#engine.uses.areReported = isSupported(topology, 'useTimes')
     this.shipping.adopt(previous, topology, self)
     topology.partitions.forEach((record, partition) => {

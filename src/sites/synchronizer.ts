@@ -8,6 +8,7 @@ import { setMaxListeners } from 'node:events'
 import type { Cache } from '../client/cache.ts'
 import type { CacheClient } from '../client/cache-client.ts'
 import { KeyFetchNeeded } from '../client/codecs/late-value.ts'
+import { KEEP_EXPIRY } from '../client/operations/set.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { checkAwaited, checkType, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { isSender } from '../topology/sites.ts'
@@ -123,7 +124,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     if (entry === undefined) return false
     const { tags, accessControl, ttlRemaining } = entry
     const ttl = ttlRemaining === undefined ? ('never' as const) : Math.max(1, Math.ceil(ttlRemaining))
-    const kept = { tags, ttl, ...(accessControl === undefined ? {} : { accessControl }) }
+    const kept = { tags, ttl, [KEEP_EXPIRY]: true, ...(accessControl === undefined ? {} : { accessControl }) }
     return (await this.#cache.set(key, value, { ...kept, when: { version } })).ok
   }
 

@@ -36,6 +36,8 @@ export class EntryBatch {
    * does not reset this flag.
    */
   hasStamps = false
+  /** Whether any added entry had a recorded time to live. `clear` does not reset this flag. */
+  hasTtls = false
   readonly #engine: Engine
   readonly #encoder: EntryEncoder
 
@@ -62,6 +64,7 @@ export class EntryBatch {
     if (engine.graceMs(e) > 0) this.hasGrace = true
     if (engine.hasOlderValue(e)) this.hasOlderValues = true
     if (engine.stamp(e) > 0) this.hasStamps = true
+    if (engine.recordedTtlMs(e) > 0) this.hasTtls = true
     this.entries++
     if (large === undefined) return
     this.large.push(large.retain())

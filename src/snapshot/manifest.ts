@@ -12,6 +12,7 @@
  * - Format 4 adds encrypted records.
  * - Format 5 adds the numbers that order writes relative to tag invalidations (write stamps and invalidation stamps).
  * - Format 6 adds clear operations that are still in progress.
+ * - Format 7 adds entries with a recorded time to live.
  *
  * FORMAT_MIN never rises, so every release reads the snapshots of all earlier releases.
  */
@@ -22,7 +23,9 @@ import { parseJson } from '../kernel/shapes.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
-export const FORMAT = 6
+export const FORMAT = 7
+/** The snapshot format that adds clear operations in progress. This format cannot store a recorded time to live. */
+export const FORMAT_CLEARS = 6
 /**
  * The snapshot format that adds stamps, the numbers that order writes relative to tag invalidations. This format cannot
  * store a clear operation that is still in progress.

@@ -25,6 +25,7 @@ import type { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
   FORMAT,
+  FORMAT_CLEARS,
   FORMAT_GRACE,
   FORMAT_PLAIN,
   FORMAT_SEALED,
@@ -431,7 +432,8 @@ export class SnapshotWriter {
 
   /** Returns the lowest snapshot format that can represent the written data. */
   #format(): number {
-    if (this.#hasClears) return FORMAT
+    if (this.#batches.some((batch) => batch.hasTtls)) return FORMAT
+    if (this.#hasClears) return FORMAT_CLEARS
     if (this.#stampRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT_STAMPED
     if (this.#options.sealer !== undefined) return FORMAT_SEALED
     if (this.#batches.some((batch) => batch.hasOlderValues)) return FORMAT_UNENCRYPTED

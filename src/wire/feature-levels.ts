@@ -19,7 +19,7 @@ export interface LevelRange {
  * The feature levels that this release supports. Raise `max` with each new level. `min` never rises, so that every
  * release can join a cluster of any earlier release.
  */
-export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 11 }
+export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 12 }
 /** The range assumed for a node that announces no feature levels. */
 export const FIRST_LEVEL: LevelRange = { min: 1, max: 1 }
 

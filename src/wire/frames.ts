@@ -12,7 +12,7 @@ import type { FrameStream } from './transport.ts'
 
 /** The protocol versions of this release. A node and a client use the highest that both support. */
 export const PROTOCOL_VERSION_MIN: number = 1
-export const PROTOCOL_VERSION_MAX: number = 13
+export const PROTOCOL_VERSION_MAX: number = 14
 /** From this version on, clients understand TOPOLOGY_CHANGE. */
 export const TOPOLOGY_CHANGE_VERSION: number = 3
 /** From this protocol version on, a node notifies its clients when it starts and stops refusing calls. */

@@ -400,6 +400,12 @@ export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
  */
 export const TTL_KEPT: number = 2 ** 42
 export const TTL_KEPT_VERSION = 10
+/**
+ * A special time to live for an entry that has used up a part of its own, such as one from a backup. The entry's own
+ * time to live follows, or 0 if that is unknown, and then the time that is left.
+ */
+export const TTL_BEGUN: number = TTL_KEPT + 1
+export const TTL_BEGUN_VERSION = 14
 export const TAGS_MAX: number = 64
 /** The maximum number of tags in one INVALIDATE_TAGS operation. */
 export const INVALIDATED_TAGS_MAX: number = 1024
@@ -463,6 +469,8 @@ export class Operation {
   session = ''
   /** The time to live. It is −1 if the operation gives no time to live, and 0 for no expiry. */
   ttlMs = -1
+  /** The entry's own time to live in a write with TTL_BEGUN, or −1 in any other write. */
+  ownTtlMs = -1
   /**
    * The epoch of the version that a conditional operation expects. If the client has added VALUE_VERSION_OFFSET, the
    * node compares the version at which the value was written, and ignores later changes of the expiry.
@@ -914,6 +922,10 @@ function readWrite(r: ByteReader, op: Operation): void {
   op.session = op.flags & Flag.session ? SESSION.read(r) : ''
   op.counter = r.varint()
   op.ttlMs = op.flags & Flag.ttl ? r.varint() : -1
+  op.ownTtlMs = -1
+  if (op.ttlMs !== TTL_BEGUN) return
+  op.ownTtlMs = r.varint()
+  op.ttlMs = r.varint()
 }
 
 function readCondition(r: ByteReader, op: Operation): void {

@@ -167,7 +167,7 @@ export interface SiteChange {
   readonly expiresAtMs: number
   /**
    * The grace period of a value. In a tag invalidation, this is the longest time for which the tagged entries stay
-   * available as stale.
+   * available as stale. In a change of the expiry, it is the entry's time to live, or 0 if the sender records none.
    */
   readonly graceMs: number
   readonly value: ChangedValue | undefined

@@ -15,6 +15,8 @@ import {
   type Opcode,
   TAG_BYTES_MAX,
   TAGS_MAX,
+  TTL_BEGUN,
+  TTL_BEGUN_VERSION,
   TTL_KEPT,
   TTL_KEPT_VERSION,
   VALUE_VERSION_OFFSET,
@@ -64,6 +66,8 @@ export class Mutation {
    * Whether a SET leaves the entry's expiry unchanged. `ttlMs` is then a fallback for older nodes that cannot do that.
    */
   keepsExpiry = false
+  /** The entry's own time to live if `ttlMs` is only what is left of it (`OWN_TTL`), or else −1. */
+  ownTtlMs = -1
   /** This field and the next hold the entry version that a conditional write expects. */
   conditionEpoch = 0
   conditionSequence = 0
@@ -169,8 +173,7 @@ export class Mutation {
     writeOperationStart(w, uploadId < 0 ? this.opcode : this.uploadedOpcode, flags, timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     writeOperationId(w, id?.counter ?? 0, session)
-    if (flags & Flag.ttl)
-      w.varint(this.keepsExpiry && link.protocolVersion >= TTL_KEPT_VERSION ? TTL_KEPT : this.ttlMs)
+    if (flags & Flag.ttl) this.#writeTtl(w, link)
     if ((flags & Flag.condition) >> 4 === ConditionCode.version) {
       w.varint(conditionEpochToSend(this.conditionEpoch, this.conditionCluster, target, link))
       w.varint(this.conditionSequence)
@@ -200,6 +203,14 @@ export class Mutation {
 
   /** Writes what follows the common part. */
   protected writeFields(_w: ByteWriter, _uploadId: number): void {}
+
+  #writeTtl(w: ByteWriter, { protocolVersion }: Link): void {
+    if (this.ownTtlMs >= 0 && protocolVersion >= TTL_BEGUN_VERSION) {
+      w.varint(TTL_BEGUN)
+      w.varint(this.ownTtlMs)
+    }
+    w.varint(this.keepsExpiry && protocolVersion >= TTL_KEPT_VERSION ? TTL_KEPT : this.ttlMs)
+  }
 }
 
 /**

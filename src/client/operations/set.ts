@@ -31,6 +31,11 @@ export const INLINE_SET_BYTES_MAX: number = 32 * 1024
  * remaining time as `ttl`.
  */
 export const KEEP_EXPIRY: unique symbol = Symbol('keep expiry')
+/**
+ * An internal option of `set` for an entry whose `ttl` is only the time that it has left. The option gives the entry's
+ * own time to live in milliseconds, which `touch` restarts. If that is unknown, pass 0, and the region's applies.
+ */
+export const OWN_TTL: unique symbol = Symbol('own time to live')
 
 /** The most roles for which one entry can be reserved. */
 const ENTRY_ROLES_MAX = 16
@@ -52,9 +57,9 @@ export class SetMutation extends Mutation {
   override get version(): number {
     if (this.codec === Codec.none) return NOT_FOUND_VERSION
     if (this.hasAccessControl) return SECURITY_VERSION
-    // How `keepsExpiry` is encoded depends on the node's protocol version. Requiring a version above 1 makes the call
-    // wait until the node's version is known.
-    return this.keepsExpiry ? LOADING_VERSION : super.version
+    // How `keepsExpiry` and `ownTtlMs` are encoded depends on the node's protocol version. Requiring a version above 1
+    // makes the call wait until the node's version is known.
+    return this.keepsExpiry || this.ownTtlMs >= 0 ? LOADING_VERSION : super.version
   }
 
   override get valueBytes(): number {
@@ -169,6 +174,7 @@ export function setMutation(
   mutation.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
   if (options !== undefined) {
     mutation.keepsExpiry = KEEP_EXPIRY in options
+    if (OWN_TTL in options) mutation.ownTtlMs = options[OWN_TTL] as number
     mutation.setCondition(options.when)
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {

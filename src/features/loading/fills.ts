@@ -3,7 +3,8 @@
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { EffectKind } from '../../replication/log/effects.ts'
-import type { Write } from '../../replication/primary/admitted-write.ts'
+import { ttlField } from '../../replication/log/own-ttl.ts'
+import { ttlOf, type Write } from '../../replication/primary/admitted-write.ts'
 import type { PrimaryParts } from '../../replication/primary/primary.ts'
 import { findPendingRecord } from '../../replication/state/regions/hidden-regions.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -55,11 +56,16 @@ export class Fills {
     const fields = decider.keys.fieldsOfSet(write, undefined, hasGrace ? op.graceMs : 0)
     if (op.token <= 0) {
       const isUpdate = op.turn >= 0 && freshEntry !== undefined
-      decider.logSet(write, isUpdate ? withKeptFields(engine, freshEntry, op.keeps, fields) : fields, 'set')
+      decider.logSet(
+        write,
+        isUpdate ? withKeptFields(engine, freshEntry, op.keeps, fields, region.ttlMs) : fields,
+        'set',
+      )
       return
     }
     const load = this.#leases.loadStart(replica.partition, hash, op.token)
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
+    fields.ttlMs = ttlField(engine, fields, ttlOf(write))
     fields.stamp = load?.stamp ?? fields.stamp ?? 0
     decider.logSet(write, fields, 'load', region.sites && this.#leases.tagsSeen(replica.partition, hash))
   }

@@ -16,7 +16,13 @@ import type { RoleTags } from '../../kernel/role-tags.ts'
 import { isRuleEnabled, type Rule } from '../../kernel/rule-switch.ts'
 import type { LogShipping } from '../../replication/followers/log-shipping.ts'
 import type { StagedValue } from '../../replication/large-values/large-value-sender.ts'
-import { EffectKind, writeBatch, writeInvalidation, writeSetStart } from '../../replication/log/effects.ts'
+import {
+  EffectKind,
+  writeBatch,
+  writeInvalidation,
+  writeSetStart,
+  writeTtl,
+} from '../../replication/log/effects.ts'
 import type { ReplicationLog } from '../../replication/log/replication-log.ts'
 import { hasRoomForBatch, type Write } from '../../replication/primary/admitted-write.ts'
 import type { ClearSteps } from '../../replication/primary/clear-steps.ts'
@@ -52,6 +58,7 @@ import {
 } from '../../wire/site-requests.ts'
 import type { FillLeases } from '../loading/fill-leases.ts'
 import type { TagSweeps } from '../tags/tag-sweeps.ts'
+import { importedTtlField } from './imported-ttl.ts'
 import type { ImportProgress, Link } from './link.ts'
 import type { Links } from './links.ts'
 import type { SiteNotes } from './site-notes.ts'
@@ -385,6 +392,8 @@ export class Imports {
       this.#removeOrKeep(sectionImport, incoming, applies)
       return
     }
+    if (change.kind === 'expiry' && engine.recordsTtls && Number.isFinite(endMs))
+      writeTtl(this.#effects, Math.min(change.graceMs, TTL_MS_MAX))
     writeEffectHead(this.#effects, EffectKind.expiry, sectionImport.link.region.regionId, change.name)
     this.#effects.float64(Number.isFinite(endMs) ? endMs : 0)
   }
@@ -455,7 +464,7 @@ export class Imports {
     return hasRoomForBatch(this.#parts, this.#effects.length + bytes)
   }
 
-  #store(sectionImport: SectionImport, { change, stamps }: IncomingChange, value: ChangedValue): void {
+  #store(sectionImport: SectionImport, { change, entry, stamps }: IncomingChange, value: ChangedValue): void {
     const { name, timeMs, graceMs } = change
     const { nowMs, staged } = sectionImport
     const endMs = expiryOf(sectionImport, change)
@@ -464,12 +473,20 @@ export class Imports {
       createdAtMs: Math.max(0, Math.min(nowMs, timeMs + sectionImport.offsetMs)),
       stamp: value.isOld ? 0 : Math.min(stamps.ofOthers, this.#parts.engine.invalidationStamps.highest),
       expiresAtMs: Number.isFinite(endMs) ? endMs : 0,
+      ttlMs: 0,
       graceMs: Math.min(graceMs, TTL_MS_MAX),
       tagCount: value.tagCount,
       tags: value.tags,
       tagsStart: 0,
       tagsEnd: value.tags.length,
     }
+    fields.ttlMs = importedTtlField(
+      this.#parts.engine,
+      change.kind,
+      fields,
+      entry,
+      sectionImport.link.region.ttlMs,
+    )
     const w = this.#effects
     sectionImport.batchUsesStagedValue = staged !== undefined
     writeSetStart(

@@ -207,7 +207,8 @@ export class StreamReader {
       seen,
       name: bytes.subarray(effect.keyStart, effect.keyEnd),
       expiresAtMs: carriesValue || kind === 'expiry' ? this.#toWallMs(replica, effect.expiresAtMs) : 0,
-      graceMs: carriesValue || kind === 'tag' ? effect.graceMs : note.staleMs,
+      graceMs:
+        kind === 'expiry' ? effect.ttlMs : carriesValue || kind === 'tag' ? effect.graceMs : note.staleMs,
       value: carriesValue
         ? {
             codec,

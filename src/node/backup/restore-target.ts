@@ -11,6 +11,7 @@ import type { CacheClient } from '../../client/cache-client.ts'
 import type { SetResult } from '../../client/calls/shown-entry.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
+import { OWN_TTL } from '../../client/operations/set.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -132,7 +133,7 @@ export class ClusterTarget implements RestoreTarget {
   /** Returns the options with which the entry is written, or undefined if it has expired. */
   #optionsForSet(
     region: string,
-    { expiresAtMs, graceMs, tags, roles }: RestoredEntry,
+    { expiresAtMs, ttlMs: ownTtlMs, graceMs, tags, roles }: RestoredEntry,
   ): Pick<SetOptions, 'ttl' | 'grace' | 'tags' | 'accessControl' | 'durability'> | undefined {
     const leftMs = expiresAtMs === 0 ? 0 : Math.floor(expiresAtMs - this.#ports.clock.wallMs())
     if (expiresAtMs !== 0 && leftMs < 1) return undefined
@@ -143,6 +144,7 @@ export class ClusterTarget implements RestoreTarget {
     return {
       ttl: expiresAtMs === 0 ? 'never' : ttlMs,
       durability: record?.durability === 'all' ? 'all' : 'quorum',
+      ...(expiresAtMs === 0 ? {} : { [OWN_TTL]: ownTtlMs }),
       ...(grace > 0 ? { grace } : {}),
       ...(tags.length === 0 ? {} : { tags }),
       ...(roles.length === 0 ? {} : { accessControl: { roles } }),

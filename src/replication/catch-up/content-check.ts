@@ -139,6 +139,8 @@ function checksumOf(engine: Engine, e: EntryIndex, w: ByteWriter): number {
   w.uint48(engine.versionSequence(e))
   w.float64(engine.expiresAtMs(e))
   w.float64(engine.graceMs(e))
+  // An entry without a recorded time to live has the checksum that nodes of earlier releases compute.
+  if (engine.recordedTtlMs(e) > 0) w.varint(engine.recordedTtlMs(e))
   w.uint8(engine.codec(e))
   w.varint(engine.keyBytes(e))
   engine.copyKey(e, w)

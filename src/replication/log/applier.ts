@@ -283,7 +283,7 @@ export class Applier {
         // The copy of the partition may be ahead of the log. The entry is then newer than this change, and stays.
         if (entryEpoch > versionEpoch || (entryEpoch === versionEpoch && entrySequence > sequence)) return
       }
-      engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence)
+      engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence, effect.ttlMs)
       observer.expiryChanged(replica, regionId, hash, entry)
       return
     }

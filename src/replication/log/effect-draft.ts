@@ -14,6 +14,7 @@ export function fillDraft(draft: EntryDraft, effect: Effect, bytes: Uint8Array):
   draft.createdAtMs = effect.createdAtMs
   draft.stamp = effect.stamp
   draft.expiresAtMs = effect.expiresAtMs
+  draft.ttlMs = effect.ttlMs
   draft.graceMs = effect.graceMs
   draft.valueEpoch = effect.valueEpoch
   draft.valueSequence = effect.valueSequence

@@ -44,7 +44,10 @@ export const EffectKind = {
   clearBegun: 12,
   /** Removes the entries that a `clearBegun` has hidden in one range of hashes. */
   clearStep: 13,
+  /** Introduces the time to live that the following set or expiry records with its entry (feature `ownTtls`). */
+  ttl: 14,
 } as const
+/** The highest kind of an actual effect. */
 const KIND_MAX = EffectKind.clearStep
 /** In these kinds, the key field holds a prefix or a name, and may therefore be empty. */
 const KINDS_WITHOUT_KEY: readonly number[] = [
@@ -100,6 +103,8 @@ export class Effect {
   stamp = 0
   /** When the entry expires, or 0 if it never does. */
   expiresAtMs = 0
+  /** The time to live that is recorded with the entry, or 0 for no record (own-ttl.ts). */
+  ttlMs = 0
   /**
    * In a set, the period before the expiry in which the entry is stale. In an invalidation, the longest such period.
    */
@@ -136,6 +141,13 @@ export function readEffect(r: ByteReader, effect: Effect): void {
     effect.noteStart = r.skip(r.varint())
     effect.noteEnd = r.at
     effect.kind = r.uint8()
+  }
+  effect.ttlMs = 0
+  if (effect.kind === EffectKind.ttl) {
+    effect.ttlMs = r.varint()
+    effect.kind = r.uint8()
+    if (effect.ttlMs >= TIME_MS_LIMIT)
+      throw new CacheError('PROTOCOL_ERROR', `the time to live ${effect.ttlMs}`)
   }
   // An effect of an unknown kind cannot be skipped, because its length is unknown.
   if (effect.kind === 0 || effect.kind === EffectKind.note || effect.kind > KIND_MAX) {
@@ -248,6 +260,8 @@ export interface SetFields {
   /** The write stamp, which orders the write among tag invalidations (engine/invalidation-stamps.ts). Defaults to 0. */
   readonly stamp?: number
   readonly expiresAtMs: number
+  /** The time to live that is recorded with the entry. Without a record, it is 0 or missing (own-ttl.ts). */
+  readonly ttlMs?: number
   readonly graceMs: number
   /** The version of the value if it is older than that of the entry. Otherwise the epoch is 0 or missing. */
   readonly valueEpoch?: number
@@ -273,6 +287,13 @@ export function writeEffectStart(
     w.varint(id.counter)
   }
   if (!Number.isNaN(number)) w.float64(number)
+}
+
+/** Writes the time to live that the following set or expiry records with its entry. Writes nothing for 0. */
+export function writeTtl(w: ByteWriter, ttlMs: number): void {
+  if (ttlMs === 0) return
+  w.uint8(EffectKind.ttl)
+  w.varint(ttlMs)
 }
 
 /**
@@ -315,6 +336,7 @@ export function writeSetStart(
     (stamp > 0 ? HAS_STAMP : 0) |
     (fields.tagCount > 0 ? HAS_TAGS : 0) |
     (staged ? IS_STAGED : 0)
+  writeTtl(w, fields.ttlMs ?? 0)
   writeEffectStart(w, EffectKind.set, id, number, flags)
   writeKey(w, regionId, key, keyStart, keyEnd)
   w.uint8(fields.codec)

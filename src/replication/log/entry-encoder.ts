@@ -15,6 +15,7 @@ export class EntryEncoder {
     createdAtMs: 0,
     stamp: 0,
     expiresAtMs: 0,
+    ttlMs: 0,
     graceMs: 0,
     valueEpoch: 0,
     valueSequence: 0,
@@ -85,6 +86,7 @@ export class EntryEncoder {
     fields.createdAtMs = engine.createdAtMs(entry)
     fields.stamp = engine.stamp(entry)
     fields.expiresAtMs = engine.expiresAtMs(entry)
+    fields.ttlMs = engine.recordedTtlMs(entry)
     fields.graceMs = engine.graceMs(entry)
     fields.valueEpoch = engine.hasOlderValue(entry) ? engine.valueEpoch(entry) : 0
     fields.valueSequence = engine.valueSequence(entry)

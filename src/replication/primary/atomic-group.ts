@@ -260,7 +260,7 @@ export class AtomicGroup {
       }
       case Opcode.getAndTouch:
         if (!this.#writeFoundValue(write, before, results) || before === undefined) return before
-        return { ...before, expiresAtMs: this.#keys.restartTtl(this.effects, write, before) }
+        return this.#keys.restartTtl(this.effects, write, before)
       case Opcode.getAndDelete:
         return this.#writeFoundValue(write, before, results) ? this.#delete(write, before) : before
       case Opcode.delete:
@@ -306,9 +306,7 @@ export class AtomicGroup {
     }
     // If the count is unchanged, no set is logged, so that the value keeps its version.
     if (isCount && before !== undefined && count === this.#keys.counterOf(before))
-      return restartsTtl(write)
-        ? { ...before, expiresAtMs: this.#keys.restartTtl(this.effects, write, before) }
-        : before
+      return restartsTtl(write) ? this.#keys.restartTtl(this.effects, write, before) : before
     const { effects } = this
     this.#keys.count(effects, write, fields, count, NO_NUMBER)
     return {

@@ -8,7 +8,15 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Codec, keepsExpiry, Opcode } from '../../wire/operations.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
-import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
+import {
+  EffectKind,
+  type SetFields,
+  writeEffectStart,
+  writeKey,
+  writeSetStart,
+  writeTtl,
+} from '../log/effects.ts'
+import { type EntryTimes, keptTtlField, restartedTtlMs, ttlField } from '../log/own-ttl.ts'
 import { NO_NUMBER } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { expiryOf, freshUntilMs, ttlOf, type Write, writeStampOf } from './admitted-write.ts'
@@ -18,8 +26,7 @@ import { checkCounterRange } from './write-limits.ts'
 export type KeyWrite = Omit<Write, 'outcome'>
 
 /** The fresh entry of a key, as it is stored or as the earlier members of an atomic group have left it. */
-export interface KeyState
-  extends Pick<SetFields, 'codec' | 'createdAtMs' | 'stamp' | 'expiresAtMs' | 'graceMs'> {
+export interface KeyState extends EntryTimes, Pick<SetFields, 'codec' | 'stamp'> {
   /** The stored entry that has the value, or the value's bytes. */
   readonly value: EntryIndex | Uint8Array
 }
@@ -52,6 +59,7 @@ export class KeyWrites {
     createdAtMs: 0,
     stamp: 0,
     expiresAtMs: 0,
+    ttlMs: 0,
     graceMs: 0,
     tagCount: 0,
     tags: undefined,
@@ -65,15 +73,20 @@ export class KeyWrites {
 
   /** Returns the fields of the entry that a set stores. They are valid until the next call. */
   fieldsOfSet(write: KeyWrite, before: KeyState | undefined, graceMs = 0): MutableFields {
-    const { op, body, nowMs } = write
+    const { region, op, body, nowMs } = write
+    const { engine } = this.#node
     const fields = this.#fields
     fields.codec = op.codec
     fields.createdAtMs = nowMs
-    fields.stamp = writeStampOf(this.#node.engine, op, body)
+    fields.stamp = writeStampOf(engine, op, body)
     fields.graceMs = graceMs
     fields.expiresAtMs = keepsExpiry(op)
       ? freshUntilMs(before?.expiresAtMs ?? 0, before?.graceMs ?? 0)
       : expiryOf(ttlOf(write), graceMs, nowMs)
+    fields.ttlMs = 0
+    if (op.ownTtlMs >= 0) fields.ttlMs = ttlField(engine, fields, op.ownTtlMs || region.ttlMs)
+    else if (before !== undefined && keepsExpiry(op))
+      fields.ttlMs = keptTtlField(engine, fields, before, region.ttlMs)
     fields.tagCount = op.tagCount
     fields.tags = body
     fields.tagsStart = op.tagsStart
@@ -148,7 +161,15 @@ export class KeyWrites {
     fields.createdAtMs = before.createdAtMs
     fields.stamp = before.stamp ?? 0
     fields.graceMs = before.graceMs
-    fields.expiresAtMs = restartsTtl(write) ? restartedExpiryMs(write, before) : before.expiresAtMs
+    const { engine } = this.#node
+    if (restartsTtl(write)) {
+      const ttlMs = this.#ttlOfRestart(write, before)
+      fields.expiresAtMs = expiryOf(ttlMs, before.graceMs, write.nowMs)
+      fields.ttlMs = ttlField(engine, fields, ttlMs)
+    } else {
+      fields.expiresAtMs = before.expiresAtMs
+      fields.ttlMs = keptTtlField(engine, fields, before, write.region.ttlMs)
+    }
     return fields
   }
 
@@ -161,13 +182,18 @@ export class KeyWrites {
     w.float64(count)
   }
 
-  /** Encodes a restart of the time to live, which counts as a use of the entry. Returns the new expiry. */
-  restartTtl(w: ByteWriter, write: KeyWrite, before: KeyState): number {
-    const expiresAtMs = restartedExpiryMs(write, before)
-    this.keyEffect(w, write, 'expiry', EffectKind.expiry)
+  /** Encodes a restart of the time to live, which counts as a use of the entry. Returns the key's new state. */
+  restartTtl(w: ByteWriter, write: KeyWrite, before: KeyState): KeyState {
+    const { engine } = this.#node
+    const durationMs = this.#ttlOfRestart(write, before)
+    const expiresAtMs = expiryOf(durationMs, before.graceMs, write.nowMs)
+    const ttlMs = engine.recordsTtls ? durationMs : 0
+    this.note(w, write, 'expiry')
+    writeTtl(w, ttlMs)
+    this.keyEffect(w, write, undefined, EffectKind.expiry)
     w.float64(expiresAtMs)
-    if (typeof before.value === 'number') this.#node.engine.touch(before.value)
-    return expiresAtMs
+    if (typeof before.value === 'number') engine.touch(before.value)
+    return { ...before, expiresAtMs, ttlMs }
   }
 
   /**
@@ -218,8 +244,15 @@ export class KeyWrites {
     if (region.sites !== undefined && kind !== undefined)
       this.#node.features.logExport.writeLocalNote(w, replica.partition, region.regionId, kind, tagsSeen)
   }
+
+  /** Returns the time to live that the operation names, or else the entry's own, or else that of the region. */
+  #ttlOfRestart({ op, region }: KeyWrite, before: KeyState): number {
+    return op.ttlMs >= 0 ? op.ttlMs : restartedTtlMs(this.#node.engine, before, region.ttlMs)
+  }
 }
 
+export function stateOf(engine: Engine, entry: EntryIndex): KeyState
+export function stateOf(engine: Engine, entry: EntryIndex | undefined): KeyState | undefined
 export function stateOf(engine: Engine, entry: EntryIndex | undefined): KeyState | undefined {
   if (entry === undefined) return undefined
   return {
@@ -228,19 +261,12 @@ export function stateOf(engine: Engine, entry: EntryIndex | undefined): KeyState
     stamp: engine.stamp(entry),
     expiresAtMs: engine.expiresAtMs(entry),
     graceMs: engine.graceMs(entry),
+    ttlMs: engine.recordedTtlMs(entry),
+    valueEpoch: engine.hasOlderValue(entry) ? engine.valueEpoch(entry) : 0,
     value: entry,
   }
 }
 
 export function restartsTtl({ op }: KeyWrite): boolean {
   return op.opcode === Opcode.count && op.mode === RESTART_TTL_MODE
-}
-
-/** If the operation names no time to live, that of the region is used, or else the entry's original one. */
-function restartedExpiryMs(
-  { op, region, nowMs }: KeyWrite,
-  { expiresAtMs, graceMs, createdAtMs }: KeyState,
-): number {
-  const originalTtlMs = expiresAtMs > 0 ? expiresAtMs - graceMs - createdAtMs : 0
-  return expiryOf(op.ttlMs >= 0 ? op.ttlMs : region.ttlMs > 0 ? region.ttlMs : originalTtlMs, graceMs, nowMs)
 }

@@ -113,7 +113,7 @@ export class WriteDecider {
       case Opcode.rewriteUploaded:
         if (freshness === Freshness.gone || !this.#conditionHolds(op, storedEntry))
           this.answerAbsent(replica, outcome)
-        else this.logSet(write, this.#fieldsForRewrite(storedEntry, op.codec), undefined)
+        else this.logSet(write, this.#fieldsForRewrite(write, storedEntry), undefined)
         return
       case Opcode.delete:
         if (op.beforeStamp >= 0 && this.#mustSkipDelete(op, storedEntry, freshness)) {
@@ -151,9 +151,9 @@ export class WriteDecider {
     return this.#log.lending.lastWatchedMs > Number.NEGATIVE_INFINITY
   }
 
-  #fieldsForRewrite(entry: EntryIndex, codec: number): SetFields {
+  #fieldsForRewrite({ op, region }: Write, entry: EntryIndex): SetFields {
     const { engine } = this.#parts
-    const fields = rewrittenFields(engine, entry, codec)
+    const fields = rewrittenFields(engine, entry, op.codec, region.ttlMs)
     return this.#rewriteKeepsStamp ? fields : { ...fields, stamp: engine.invalidationStamps.highest }
   }
 

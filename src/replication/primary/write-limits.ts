@@ -38,9 +38,10 @@ export function checkCounterRange(sum: number): void {
  */
 export function checkWrite(op: Operation, limits: WriteLimits): void {
   checkKey(op, limits.keyBytesMax)
-  if (op.ttlMs > TTL_MS_MAX && !keepsExpiry(op)) {
+  const ttlMs = Math.max(keepsExpiry(op) ? 0 : op.ttlMs, op.ownTtlMs)
+  if (ttlMs > TTL_MS_MAX) {
     throw invalidArgument(
-      `a time to live of ${op.ttlMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed, 0 stands for no expiry`,
+      `a time to live of ${ttlMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed, 0 stands for no expiry`,
     )
   }
   if (hasGrace(op.opcode) && op.graceMs > TTL_MS_MAX) {

@@ -130,6 +130,8 @@ const LEVEL_OF = {
   shortVerify: 10,
   /** The topology and the votes in a node's data directory have checksums (consensus/consensus-store.ts). */
   checksums: 11,
+  /** An entry's time to live is recorded if its other times do not imply it (replication/log/own-ttl.ts). */
+  ownTtls: 12,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
