@@ -44,6 +44,8 @@ export interface EntryLine {
   readonly value: RawValue
   /** The expiry time in milliseconds since the Unix epoch, or undefined if the entry does not expire. */
   readonly expiresAtMs: number | undefined
+  /** Set if the line gives the entry's time to live. With `expiresAt`, it gives only the end. */
+  readonly hasTtl?: true
   readonly tags: readonly string[]
   readonly accessControl: AccessControl | undefined
 }
@@ -126,6 +128,7 @@ export class EntryLines {
       key,
       value: this.#values.read(readValue(line)),
       expiresAtMs,
+      ...(line['ttl'] === undefined ? {} : { hasTtl: true }),
       tags: (tags as readonly string[] | undefined) ?? [],
       accessControl: roles === undefined ? undefined : { roles: roles as readonly string[] },
     }

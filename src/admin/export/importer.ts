@@ -9,6 +9,7 @@
 
 import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
+import { OWN_TTL } from '../../client/operations/set.ts'
 import { CacheError, type ErrorCode, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import { isOutage, type Retry, retrying } from '../../kernel/timing/retrying.ts'
@@ -223,13 +224,13 @@ export class Importer {
 
   async #write(cache: Cache<RawValue> | undefined, entry: EntryLine): Promise<'stored' | 'kept' | 'expired'> {
     const { overwrite, dryRun, signal } = this.#options
-    const { key, value, tags, accessControl, expiresAtMs } = entry
+    const { key, value, tags, accessControl, expiresAtMs, hasTtl } = entry
     if (cache === undefined || dryRun)
       return !overwrite && (await cache?.has(key, { signal })) === true ? 'kept' : 'stored'
     // Check the expiry again, because the entry may have expired while it waited for other writes.
     if (this.#isExpired(entry)) return 'expired'
     const ttl = expiresAtMs === undefined ? 'never' : Math.max(1, expiresAtMs - this.#ports.clock.wallMs())
-    const options = { ttl, tags, accessControl, signal } as const
+    const options = { ttl, tags, accessControl, signal, ...(hasTtl ? {} : { [OWN_TTL]: 0 }) } as const
     if (!overwrite)
       return (await cache.set(key, value, { ...options, when: 'absent' })).ok ? 'stored' : 'kept'
     await cache.set(key, value, options)

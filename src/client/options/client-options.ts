@@ -147,7 +147,7 @@ export interface DeleteOptions extends WriteOptions {
 export interface GetAndTouchOptions extends WriteOptions {
   /**
    * The new time to live, counted from now; `'never'` removes the expiry. The default is the same as for `touch`: the
-   * region's time to live, or else the one that the entry was written with.
+   * time to live that the entry was last given, or that of the region if the entry has none.
    */
   readonly ttl?: Duration | undefined
 }

@@ -114,9 +114,12 @@ describe('the time to live', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it('is reset by touch to the ttl of the region, if the region has a ttl', async () => {
+  it('is reset by touch to the ttl of the region only if the entry has none', async () => {
     const { cache, run } = await open({ region: 'brief' })
     await run(cache.set('k', 1, { ttl: '1m' }))
+    await run(cache.touch('k'))
+    expect(await run(cache.ttl('k'))).toBe(60_000)
+    await run(cache.set('k', 1, { ttl: 'never' }))
     await run(cache.touch('k'))
     expect(await run(cache.ttl('k'))).toBe(300)
   })

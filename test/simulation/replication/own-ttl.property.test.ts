@@ -98,14 +98,18 @@ const CALLS: Readonly<Record<string, Call>> = {
   ),
 }
 
-const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: TestNode) => Promise<void>>> = {
+const FAULTS: Readonly<
+  Record<string, (cluster: TestCluster, node: TestNode, cache: Cache) => Promise<void>>
+> = {
   async replaceNode(cluster, node) {
     cluster.killNode(node)
     await cluster.time.advance(2000)
     cluster.startNode(node, { disk: 'empty' })
   },
-  async restartFromSnapshots(cluster) {
-    const sinceMs = cluster.time.wallMs() + 1000
+  async restartFromSnapshots(cluster, _, cache) {
+    const sinceMs = cluster.time.wallMs()
+    // A node makes a snapshot only after a change.
+    await cluster.run(cache.set('change', 1))
     await cluster.waitFor(
       () => cluster.nodes.every(({ core }) => (core?.status().snapshots?.lastMs ?? 0) > sinceMs),
       20_000,
@@ -132,7 +136,12 @@ const scenario = fc.record({
 })
 
 /** Touches the key, and asserts that it then has `ttlMs` left. */
-async function expectRestart(cluster: TestCluster, cache: Cache<number>, key: string, ttlMs: number): Promise<void> {
+async function expectRestart(
+  cluster: TestCluster,
+  cache: Cache<number>,
+  key: string,
+  ttlMs: number,
+): Promise<void> {
   await cluster.run(cache.touch(key))
   const leftMs = await cluster.run(cache.ttl(key))
   expect(leftMs, key).toBeLessThanOrEqual(ttlMs)
@@ -161,7 +170,7 @@ describe('a restart of the time to live', () => {
             await perform(name, key, ttlMs)
             await cluster.time.advance(2 * ROUND_TRIPS_MS)
           }
-          await FAULTS[fault]?.(cluster, cluster.nodes[node] as TestNode)
+          await FAULTS[fault]?.(cluster, cluster.nodes[node] as TestNode, cache as Cache)
           await cluster.waitFor(() => unhealed(cluster).length === 0, 120_000)
           for (const key of KEYS) {
             await perform('touch', key, NEVER)
@@ -195,7 +204,10 @@ describe('a restart of the time to live', () => {
       const last = cluster.nodes[2] as TestNode
       await cluster.run(cluster.stopNode(last))
       cluster.startNode(last)
-      await cluster.waitFor(() => cluster.nodes.every(({ core }) => core?.control.topology?.featureLevel === 12), 60_000)
+      await cluster.waitFor(
+        () => cluster.nodes.every(({ core }) => core?.control.topology?.featureLevel === 12),
+        60_000,
+      )
       await expectRestart(cluster, cache, 'touched', REGION_TTL_MS)
       await expectRestart(cluster, cache, 'untouched', HOUR_MS)
     } finally {
@@ -207,11 +219,14 @@ describe('a restart of the time to live', () => {
     const cluster = await createTestCluster({ nodes: 1 })
     try {
       const cache = (await cluster.connect()) as Cache<number>
-      const columnBytes = (): number | undefined => cluster.nodes[0]?.core?.dataPlane?.engine.stats.columnBytes
+      const columnBytes = (): number | undefined =>
+        cluster.nodes[0]?.core?.dataPlane?.engine.stats.columnBytes
       await cluster.run(cache.set('set', 1, { ttl: HOUR_MS }))
       const before = columnBytes() as number
       await cluster.run(cache.increment('counter', 1, { ttl: HOUR_MS }))
-      await cluster.run(cache.getOrSet('loaded', () => sleep(cluster.time, 2000).then(() => 1), { ttl: HOUR_MS }))
+      await cluster.run(
+        cache.getOrSet('loaded', () => sleep(cluster.time, 2000).then(() => 1), { ttl: HOUR_MS }),
+      )
       await cluster.run(cache.increment('counter'))
       await cluster.run(cache.update('set', () => 2))
       expect(columnBytes()).toBe(before)

@@ -30,6 +30,27 @@ describe('replication between two sites', () => {
     expect([...eu.errors, ...us.errors]).toEqual([])
   })
 
+  test('lets each site restart the time to live that an entry was last given in either site', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
+    const secondsAfterTouch = async ({ cache }: typeof eu): Promise<number> => {
+      await settle()
+      await eu.cluster.time.advance(5000)
+      await run(cache.touch('k'))
+      const leftMs = (await run(cache.ttl('k'))) as number
+      await settle()
+      await eu.cluster.time.advance(5000)
+      return Math.round(leftMs / 1000)
+    }
+    await run(eu.cache.increment('k', 1, { ttl: '100s' }))
+    expect([await secondsAfterTouch(us), await secondsAfterTouch(eu)]).toEqual([100, 100])
+    await run(eu.cache.increment('k'))
+    expect(await secondsAfterTouch(us)).toBe(100)
+    await run(us.cache.expire('k', '200s'))
+    expect(await secondsAfterTouch(eu)).toBe(200)
+    await run(eu.cache.set('k', 1, { ttl: '50s' }))
+    expect(await secondsAfterTouch(us)).toBe(50)
+  })
+
   test('writes no log records while idle, and reports a growing lag once the link is cut', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], { sites: { source: 'eu' } })
     await run(eu.cache.set('a', 1))

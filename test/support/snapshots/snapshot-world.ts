@@ -269,7 +269,7 @@ export function contentOf(engine: Engine, partition: number): Content {
       ),
       describeEntry({
         version: [engine.versionEpoch(e), engine.versionSequence(e)],
-        times: [engine.createdAtMs(e), engine.expiresAtMs(e)],
+        times: [engine.createdAtMs(e), engine.expiresAtMs(e), engine.recordedTtlMs(e)],
         codec: engine.codec(e),
         tags: engine.tagCount(e),
         tagBytes: copy((w) => engine.copyTags(e, w)),
@@ -305,7 +305,7 @@ export class Collector implements EntrySink {
       name,
       describeEntry({
         version: [versionEpoch, versionSequence],
-        times: [set.createdAtMs, set.expiresAtMs],
+        times: [set.createdAtMs, set.expiresAtMs, set.ttlMs],
         codec: set.codec,
         tags: set.tagCount,
         tagBytes: set.tagCount === 0 ? new Uint8Array(0) : bytes.slice(set.tagsStart, set.tagsEnd),

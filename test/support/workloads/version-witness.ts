@@ -45,7 +45,7 @@ export function contentOf(engine: Engine, partition: number): Map<string, string
     engine.copyTags(e, w)
     engine.copyValue(e, w)
     const bytes = Buffer.from(w.bytes.buffer, w.bytes.byteOffset, w.length).toString('latin1')
-    const times = `${engine.createdAtMs(e)} ${engine.expiresAtMs(e)} ${engine.graceMs(e)}`
+    const times = `${engine.createdAtMs(e)} ${engine.expiresAtMs(e)} ${engine.recordedTtlMs(e)} ${engine.graceMs(e)}`
     return `${engine.codec(e)} ${engine.stamp(e)} ${engine.valueSequence(e)} ${times} ${bytes}`
   }
   return new Map(entriesOf(engine, partition).map((e) => [nameOf(engine, e, w), describe(e)]))

@@ -132,6 +132,19 @@ describe('a restore', () => {
     for (const { entry } of target.written) expect(entry.expiresAtMs).toBe(0)
   })
 
+  it('restores the time to live that is recorded with an entry, from a backup of format 7', async () => {
+    const world = new BackupWorld(5)
+    const { snapshots } = world
+    const endMs = snapshots.time.wallMs() + 500_000
+    snapshots.set(1, 2, endMs)
+    snapshots.engine.setExpiry(snapshots.find(1, 2), endMs, snapshots.epoch, snapshots.next(1), 1_800_000)
+    expect((await world.create()).format).toBe(7)
+    const target = new RecordingTarget([...snapshots.source.regions()])
+    await restore(world, target)
+    const touched = target.written.filter(({ entry }) => entry.expiresAtMs === endMs)
+    expect(touched.map(({ entry }) => [keyOf(entry), entry.ttlMs])).toEqual([['key-2', 1_800_000]])
+  })
+
   it('restores grace periods, and skips entries whose tag was invalidated', async () => {
     const world = new BackupWorld(5)
     const { snapshots } = world

@@ -42,6 +42,7 @@ import {
 } from './storage-samples.ts'
 import { storeSamples, tableSamples } from './store-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
+import { ttlSamples } from './ttl-samples.ts'
 import { updateSamples } from './update-samples.ts'
 import { valueSamples } from './value-samples.ts'
 import { watchSamples } from './watch-samples.ts'
@@ -75,6 +76,8 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'sites.txt': siteSamples,
   'snapshots-5.txt': () => snapshotSamples(5),
   'snapshots-6.txt': () => snapshotSamples(6),
+  'snapshots-7.txt': () => snapshotSamples(7),
+  'ttls.txt': ttlSamples,
 }
 
 /**
@@ -131,6 +134,7 @@ describe('the golden files', () => {
     ...bodies('order.txt'),
     ...bodies('records.txt').filter(([name]) => !name.startsWith('REQUEST')),
     ...bodies('clears.txt'),
+    ...bodies('ttls.txt'),
     ...bodies('sites.txt').filter(([name]) => /^(REQUEST|log) /.test(name)),
   ]
   const named = (prefix: string): Uint8Array[] =>
@@ -188,6 +192,7 @@ it.each([
   [2, 'snapshots-2.txt', 4],
   [5, 'snapshots-5.txt', 3],
   [6, 'snapshots-6.txt', 2],
+  [7, 'snapshots-7.txt', 4],
 ] as const)(
   'a recorded snapshot of format %i loads with its original entries',
   async (format, file, entries) => {

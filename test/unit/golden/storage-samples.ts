@@ -87,13 +87,15 @@ class OrderedStore implements SnapshotStore {
   }
 }
 
+type SampleFormat = 1 | 2 | 5 | 6 | 7
+
 /**
  * Returns an engine that holds the sample entries for a snapshot.
  * @param format the snapshot format whose features the entries use. Format 2 adds an entry with a grace period and an
  * invalidated tag. Format 5 adds the logical timestamps (stamps) that order writes and tag invalidations. Format 6 adds
- * an unfinished `clear`.
+ * an unfinished `clear`, and format 7 an entry with a recorded time to live.
  */
-function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
+function filledEngine(format: SampleFormat = 1): Engine {
   const engine = newEngine()
   engine.addPartition(3)
   engine.setPrimary(3, true)
@@ -149,6 +151,10 @@ function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
     const tag = Buffer.from('news')
     engine.tags.invalidate(3, { regionId: 1, tag, sequence: 300, timeMs: AT_MS, graceMaxMs: 1000 }, 0)
   }
+  if (format === 7) {
+    const times = { expiresAtMs: AT_MS + 90_000_000, ttlMs: 1_800_000 }
+    put('touched', { codec: 3, versionSequence: 299, ...times }, Buffer.from('Ada'))
+  }
   if (format === 6) engine.clears.begin(3, { regionId: 1, prefix: Buffer.from('pl'), sequence: 302 })
   put('large', { codec: 0, versionSequence: 302 }, new Uint8Array(LARGE_BYTES).fill(7))
   return engine
@@ -195,7 +201,7 @@ class Bench {
 export const SNAPSHOT = 'snapshot '
 
 /** Writes a snapshot, and returns one sample for each of its records. */
-export async function snapshotSamples(format: 1 | 2 | 5 | 6 = 1, keys?: StorageKeys): Promise<Sample[]> {
+export async function snapshotSamples(format: SampleFormat = 1, keys?: StorageKeys): Promise<Sample[]> {
   const bench = new Bench()
   const store = new OrderedStore()
   const engine = filledEngine(format)
@@ -211,7 +217,7 @@ export async function snapshotSamples(format: 1 | 2 | 5 | 6 = 1, keys?: StorageK
  */
 export async function readSnapshot(
   records: Iterable<readonly [string, Uint8Array]>,
-  format: 1 | 2 | 5 | 6 = 1,
+  format: SampleFormat = 1,
 ): Promise<{ readonly found: Content; readonly written: Content }> {
   const bench = new Bench()
   const store = new OrderedStore(records)

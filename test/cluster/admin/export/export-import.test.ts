@@ -220,6 +220,19 @@ describe('an import', () => {
   const three =
     '{"key":"a","value":1}\n{"region":"default","key":"b","value":2,"ttl":"1h"}\n{"key":"c","value":3,"expiresAt":1700000000000}\n'
 
+  it('lets a touch restart the "ttl" of a line, or that of the region if the line has only "expiresAt"', async () => {
+    cluster = await createTestCluster({ nodes: 1, regions: [{ name: 'default', ttl: '30m' }] })
+    const cache = await cluster.connect()
+    const expiresAt = Math.round(cluster.time.wallMs()) + 60_000
+    const lines = `{"key":"a","value":1,"ttl":"5m"}\n{"key":"b","value":2,"expiresAt":${expiresAt}}\n`
+    await runImport(importerOf(await rawClient()), lines)
+    const minutesAfterTouch = async (key: string): Promise<number> => {
+      await cluster.run(cache.touch(key))
+      return Math.round(((await cluster.run(cache.ttl(key))) as number) / 60_000)
+    }
+    expect([await minutesAfterTouch('a'), await minutesAfterTouch('b')]).toEqual([5, 30])
+  })
+
   it('keeps existing entries unless overwrite is set, and skips expired entries', async () => {
     cluster = await createTestCluster({ nodes: 3 })
     const cache = await cluster.connect()

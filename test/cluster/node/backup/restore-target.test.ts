@@ -9,7 +9,7 @@ import { Codec } from '../../../../src/wire/operations.ts'
 let cluster: TestCluster
 afterEach(() => cluster.close())
 
-it('a restored entry keeps its remaining time to live and its remaining grace period', async () => {
+it('a restored entry keeps its own time to live, and what remains of that and of its grace period', async () => {
   cluster = await createTestCluster({ nodes: 1 })
   const cache = await cluster.connect()
   const machine = cluster.clientHost('app')
@@ -30,6 +30,7 @@ it('a restored entry keeps its remaining time to live and its remaining grace pe
       value: Buffer.from(key),
       createdAtMs: nowMs - 100_000,
       expiresAtMs: leftMs === 0 ? 0 : nowMs + leftMs,
+      ttlMs: leftMs === 0 ? 0 : 600_000,
       graceMs,
       tags: [],
       roles: [],
@@ -38,10 +39,13 @@ it('a restored entry keeps its remaining time to live and its remaining grace pe
   }
   expect(await restore('fresh', 60_000, 20_000)).toBe('written')
   expect(await restore('stale', 15_000, 20_000)).toBe('written')
+  expect(await restore('touched', 60_000, 0)).toBe('written')
   expect(await restore('gone', -1, 20_000)).toBe('expired')
   expect(await restore('forever', 0, 0)).toBe('written')
   await cluster.time.advance(100)
 
+  await cluster.run(cache.touch('touched'))
+  expect(await cluster.run(cache.ttl('touched'))).toBeCloseTo(600_000, -3)
   const stale = { allowStale: true }
   expect(await cluster.run(cache.ttl('fresh'))).toBeGreaterThan(39_000)
   expect(await cluster.run(cache.ttl('fresh'))).toBeLessThan(40_000)
