@@ -233,6 +233,15 @@ it.each([
   },
 )
 
+it('an empty atomic group is applied', async () => {
+  expect(await a.call('Atomic', {})).toMatchObject({ applied: true })
+})
+
+it('a rate limit takes any number of milliseconds, because the fields name their unit', async () => {
+  const request = { key: 'odd', limit: 1, windowMs: 3_600_001, blockForMs: 60.5 }
+  expect(await a.call('RateLimit', request)).toMatchObject({ allowed: true, remaining: 0 })
+})
+
 describe('a lock', () => {
   const LONG = { ttlMs: 30_000 }
 
@@ -516,7 +525,6 @@ describe('refusals', () => {
       ['DeleteIf', { key: 'k' }],
       ['InvalidateTags', { tags: [''] }],
       ['InvalidatePattern', {}],
-      ['Atomic', {}],
       ['Atomic', { writes: [{}] }],
       ['Atomic', { checks: [{ key: 'k' }] }],
       ['Atomic', { writes: [{ set: { ...set, region: 'other' } }] }],
