@@ -65,8 +65,11 @@ const BOTTLENECKS: readonly Bottleneck[] = [
   },
   {
     name: 'updates',
-    // Updates share their read and their write only if no other call on the key comes between them (R172).
-    takesTurn: (call, { calls }) => isUpdate(call) && calls.some((other) => !isUpdate(other.call)),
+    // Updates share their read and their write only if nothing but plain reads comes between them (R172). If several
+    // clients update the key, those reads also wait for the turns of their client's updates.
+    takesTurn: (call, { calls, clients }) =>
+      isUpdate(call) &&
+      calls.some((other) => !isUpdate(other.call) && (clients > 1 || !isPlainRead(other.call))),
     // An update that loses against another client also asks for a turn, and then reads and writes again.
     turnMs: (workload) => (workload.clients > 1 ? 5 : 2) * roundTripMs(workload),
     delaysOthers: true,
@@ -129,6 +132,10 @@ function longestTurnMs({ turnMs }: Bottleneck, workload: Workload): number {
 
 function isUpdate({ name }: Call): boolean {
   return name.startsWith('update')
+}
+
+function isPlainRead({ name }: Call): boolean {
+  return /^(get|has|mget)(\((primary|replica|nearest)\))?$|^getOrSet$/.test(name)
 }
 
 function returnsLargeValue({ name, keyType }: Call, workload: Workload): boolean {

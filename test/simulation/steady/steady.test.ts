@@ -42,8 +42,8 @@ describe('a healthy cluster under steady traffic', () => {
   it.each([
     ['set', 'getAndDelete', { valueBytes: 70_000 }],
     ['set', 'getAndTouch', { valueBytes: 70_000 }],
-    ['get', 'update', { callsPerRoundTrip: 4 }],
-    ['get', 'update', { callsPerRoundTrip: 4, clients: 3 }],
+    ['getEntry', 'update', { callsPerRoundTrip: 4 }],
+    ['getEntry', 'update', { callsPerRoundTrip: 4, clients: 3 }],
   ] as const)(
     'a timeout error names the overloaded key when %s alternates with %s (%o)',
     async (first, second, load) => {
@@ -65,6 +65,15 @@ describe('a healthy cluster under steady traffic', () => {
     'completes %s of a large value within its latency bound while the key is not overloaded',
     async (method) => {
       const workload = { ...quietWorkload(['set', method]), valueBytes: 70_000, callsPerRoundTrip: 2 }
+      expect((await runWorkload(1, workload)).violations).toEqual([])
+    },
+  )
+
+  it.each(['get', 'has', 'mget', 'getOrSet'] as const)(
+    'completes every call within its latency bound when one client mixes %s and update at a high rate',
+    async (method) => {
+      const workload = { ...quietWorkload([method, 'update']), callsPerRoundTrip: 8, isEven: false }
+      expect(bottlenecksOf(workload)).toEqual([])
       expect((await runWorkload(1, workload)).violations).toEqual([])
     },
   )
