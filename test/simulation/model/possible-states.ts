@@ -12,7 +12,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Call, callModel, keysOf, type Method, partsOf } from './calls.ts'
-import { INVALIDATIONS } from './program.ts'
+import { INVALIDATIONS, LARGE_LENGTH } from './program.ts'
 import type { ReferenceModel } from './reference-model.ts'
 
 export interface EndedCall {
@@ -58,9 +58,7 @@ export class PossibleStates {
       const allowed: unknown[] = []
       const explains = ({ model }: State): boolean => {
         allowed.push(callModel(model, call))
-        // The count of `clear` is exact only if no write overlaps it.
-        if (call.method === 'clear' && !isAlone) return true
-        return (call.method === 'peek' && result === undefined) || isDeepStrictEqual(allowed.at(-1), result)
+        return isAllowed(call, result, allowed.at(-1), isAlone)
       }
       states = distinct(
         states.flatMap((state) => {
@@ -76,6 +74,17 @@ export class PossibleStates {
     this.#models = distinct(ends).map(({ model }) => model)
     return undefined
   }
+}
+
+/** @param isAlone whether no other call overlaps the call */
+function isAllowed({ method }: Call, result: unknown, expected: unknown, isAlone: boolean): boolean {
+  if (isDeepStrictEqual(result, expected)) return true
+  if (method === 'peek') return result === undefined
+  if (isAlone) return false
+  if (method === 'clear') return typeof result === 'number'
+  // A conditional set that fails on a large value reads the current entry afterwards.
+  const [told, found] = [result, expected] as { ok?: boolean; current?: { value: unknown } }[]
+  return method === 'set' && told?.ok === false && String(found?.current?.value).length === LARGE_LENGTH
 }
 
 /** The operations of a batch are separate calls. */

@@ -57,7 +57,7 @@ const PATTERNS = ['*', '{g}:a*', '{g}:?', '?']
 /** A value of this length is compressed, and a near cache gets no update of it. */
 const LONG_LENGTH = 3000
 /** A value of this length is transferred in pieces. */
-const LARGE_LENGTH = 70_000
+export const LARGE_LENGTH = 70_000
 
 export const INVALIDATIONS: readonly Method[] = ['invalidateTags', 'invalidate', 'clear']
 /** Later calls do not wait for these calls, so each is the last of its burst. */

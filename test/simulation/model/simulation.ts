@@ -124,6 +124,7 @@ function runBurst(
 function burstLines(burst: Burst, ended: readonly EndedCall[], rival: EndedCall | undefined): string[] {
   const line = ({ call, result }: EndedCall): string =>
     `+${(call as TimedCall).atMs} ms ${callText(call)} => ${valueText(result)}`
+  if (ended.length === 0 && rival === undefined) return []
   return [
     `at ${burst.tick * TICK_MS} ms, client ${burst.client}:`,
     ...ended.map((one) => `  ${line(one)}`),
