@@ -406,6 +406,15 @@ export const TTL_KEPT_VERSION = 10
  */
 export const TTL_BEGUN: number = TTL_KEPT + 1
 export const TTL_BEGUN_VERSION = 14
+/** What a COUNT does with the time to live of an existing counter. A new counter always gets that of the operation. */
+export const CountRestart = {
+  none: 0,
+  /** Restarts the time to live of the operation, or the counter's own if the operation has none. */
+  given: 1,
+  /** Restarts the counter's own time to live, even if the operation has one. */
+  own: 2,
+} as const
+export const OWN_RESTART_VERSION = 14
 export const TAGS_MAX: number = 64
 /** The maximum number of tags in one INVALIDATE_TAGS operation. */
 export const INVALIDATED_TAGS_MAX: number = 1024

@@ -178,7 +178,7 @@ export class Mutation {
       w.varint(conditionEpochToSend(this.conditionEpoch, this.conditionCluster, target, link))
       w.varint(this.conditionSequence)
     }
-    this.writeFields(w, uploadId)
+    this.writeFields(w, uploadId, link)
   }
 
   /**
@@ -202,7 +202,7 @@ export class Mutation {
   }
 
   /** Writes what follows the common part. */
-  protected writeFields(_w: ByteWriter, _uploadId: number): void {}
+  protected writeFields(_w: ByteWriter, _uploadId: number, _link: Link): void {}
 
   #writeTtl(w: ByteWriter, { protocolVersion }: Link): void {
     if (this.ownTtlMs >= 0 && protocolVersion >= TTL_BEGUN_VERSION) {

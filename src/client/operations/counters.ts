@@ -3,9 +3,10 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { checkFlag } from '../../kernel/option-checks.ts'
-import { Opcode } from '../../wire/operations.ts'
+import { CountRestart, Opcode, OWN_RESTART_VERSION } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
+import type { Link } from '../calls/pending.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import {
   type CountOptions,
@@ -52,6 +53,8 @@ export class CountMutation extends Mutation {
   /** A negative step does not take the counter below this value. */
   readonly #floor: number
   readonly #restartsTtl: boolean
+  /** Whether the time to live is the client's default, which is meant only for a new counter. */
+  readonly #hasDefaultTtl: boolean
 
   /** @throws CacheError INVALID_ARGUMENT */
   constructor(by: number, options: CountOptions | undefined, defaults: WriteDefaults) {
@@ -66,6 +69,7 @@ export class CountMutation extends Mutation {
       throw invalidArgument("when must be 'present': count() creates what is absent")
     this.setCondition(when)
     this.setTtl(ttl === undefined ? defaults.ttlMs : parseTtlMs(ttl))
+    this.#hasDefaultTtl = ttl === undefined && this.ttlMs >= 0
   }
 
   override readResult(status: number, r: ByteReader): Answer {
@@ -81,10 +85,12 @@ export class CountMutation extends Mutation {
     return new Answer(count)
   }
 
-  protected override writeFields(w: ByteWriter): void {
+  protected override writeFields(w: ByteWriter, _uploadId: number, link: Link): void {
     w.float64(this.#step)
     w.float64(this.#initial)
     w.float64(this.#floor)
-    w.uint8(this.#restartsTtl ? 1 : 0)
+    if (!this.#restartsTtl) w.uint8(CountRestart.none)
+    else if (this.#hasDefaultTtl && link.protocolVersion >= OWN_RESTART_VERSION) w.uint8(CountRestart.own)
+    else w.uint8(CountRestart.given)
   }
 }

@@ -6,7 +6,7 @@
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { Codec, keepsExpiry, Opcode } from '../../wire/operations.ts'
+import { Codec, CountRestart, keepsExpiry, Opcode } from '../../wire/operations.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import {
   EffectKind,
@@ -46,8 +46,6 @@ interface Deletion {
 type MutableFields = { -readonly [K in keyof SetFields]: SetFields[K] }
 
 const COUNTER_BYTES = 8
-/** The `mode` of a COUNT operation that restarts the time to live. */
-const RESTART_TTL_MODE = 1
 
 export class KeyWrites {
   readonly #node: NodeState
@@ -247,7 +245,8 @@ export class KeyWrites {
 
   /** Returns the time to live that the operation names, or else the entry's own, or else that of the region. */
   #ttlOfRestart({ op, region }: KeyWrite, before: KeyState): number {
-    return op.ttlMs >= 0 ? op.ttlMs : restartedTtlMs(this.#node.engine, before, region.ttlMs)
+    const isNamed = op.ttlMs >= 0 && !(op.opcode === Opcode.count && op.mode === CountRestart.own)
+    return isNamed ? op.ttlMs : restartedTtlMs(this.#node.engine, before, region.ttlMs)
   }
 }
 
@@ -268,5 +267,5 @@ export function stateOf(engine: Engine, entry: EntryIndex | undefined): KeyState
 }
 
 export function restartsTtl({ op }: KeyWrite): boolean {
-  return op.opcode === Opcode.count && op.mode === RESTART_TTL_MODE
+  return op.opcode === Opcode.count && (op.mode === CountRestart.given || op.mode === CountRestart.own)
 }
