@@ -52,10 +52,7 @@ export function update(
       throw invalidArgument(
         'update needs a function of the current value: update(key, (value) => …, options)',
       )
-    if (hasStore)
-      throw invalidArgument(
-        `the entries of the region ${calls.region.name} are copies of rows in a database: change the row in a transaction of the database, and call evict`,
-      )
+    if (hasStore) throw copiesOfRowsError(calls.region.name)
     if (givenOptions?.signal?.aborted === true) throw signalError(givenOptions.signal.reason)
     const { core, region } = calls
     if (core.pending.count >= core.pending.max)
@@ -76,6 +73,12 @@ export function update(
     void group.run().then(() => groups.get(id) === group && groups.delete(id))
     return result
   })
+}
+
+function copiesOfRowsError(region: string): CacheError {
+  return invalidArgument(
+    `the entries of the region ${region} are copies of rows in a database: change the row in a transaction of the database, and call evict`,
+  )
 }
 
 class Group {
@@ -164,7 +167,11 @@ class Group {
 
   /** @returns false if another write has come between the read and the write */
   async #attempt(): Promise<boolean> {
-    const draft = await Draft.of(this.#calls, this.#key, await this.#steps.read())
+    const original = await this.#steps.read()
+    // A caller without the store learns only from the topology, which the read has waited for, that there is a database.
+    const { core, region } = this.#calls
+    if (region.record(core.router.topology).write !== undefined) throw copiesOfRowsError(region.name)
+    const draft = await Draft.of(this.#calls, this.#key, original)
     // A change may call `update` itself, which must begin another group.
     this.#state = 'writing'
     const { passedReads } = this.#steps

@@ -30,7 +30,7 @@ const STORES: Record<string, (cache: CacheOrOptions, prefix?: string) => Store> 
     const keyv = new Keyv({
       store: new KeyvRingcache(cache),
       throwOnErrors: true,
-      namespace: prefix || undefined,
+      namespace: prefix,
     })
     return {
       write: (key) => keyv.set(key, 1),

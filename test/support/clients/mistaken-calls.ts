@@ -121,7 +121,7 @@ const VALID_ARGUMENTS: Record<string, readonly unknown[]> = {
   'lock.release': [{ timeout: '1s', signal: new AbortController().signal }],
 }
 /** Methods that are not tested, because they exist on the classes but not in the public interfaces. */
-const INTERNAL_METHODS = ['inspect', 'lock.lose']
+const INTERNAL_METHODS = ['inspect', 'evictMany', 'lock.lose']
 
 /** A valid value for each option. Options that accept any value are listed as `undefined`. */
 const OPTIONS: Record<string, unknown> = {

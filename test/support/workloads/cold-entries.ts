@@ -60,7 +60,7 @@ export class ColdEntries {
       const value = textOf(key, i < 2 ? LARGE_BYTES : 50)
       await rows.set(key, value)
       // Delete the cached entry of every second row, so that the value exists only in the pending database write.
-      if (i % 2 === 1) await client.region(COLD_ROWS).delete(key)
+      if (i % 2 === 1) await client.region(COLD_ROWS).evict(key)
       this.#models.set(key, { region: COLD_ROWS, possible: [plain(value)], earlier: [] })
     })
   }

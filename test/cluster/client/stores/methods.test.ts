@@ -96,7 +96,7 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
           .batch()
           .delete('a')
           .execute()
-          .then(([result]) => (result.ok ? result : Promise.reject(result.error))),
+          .then(([result]) => (result?.ok === false ? Promise.reject(result.error) : result)),
     ],
     ['evicts', (users) => users.batch().delete('a', { mode: 'stale' }).execute()],
   ],
@@ -112,7 +112,11 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
     ['refused', (users) => users.region('users').getAndDelete('a')],
   ],
   getAndTouch: [['refused', (users) => users.getAndTouch('a')]],
-  update: [['refused', (users) => users.update('a', (_, context) => context.delete())]],
+  update: [
+    ['refused', (users) => users.update('a', (_, context) => context.delete())],
+    ['refused', (users) => users.region('users').update('a', (_, context) => context.delete())],
+    ['refused', (users) => users.region('users').update('not cached', (_, context) => context.skip())],
+  ],
   increment: [['refused', (users) => users.increment('a')]],
   decrement: [['refused', (users) => users.decrement('a')]],
   count: [['refused', (users) => users.count('a')]],
