@@ -182,9 +182,11 @@ describe('write-behind', () => {
       const release = store.hold('beforeWrite')
       await time.advance(10_100)
       await run(
-        writer.mset(
-          entries(100, () => randomBytes(1000)),
-          { timeout: 200 },
+        resultsOfMset(
+          writer.mset(
+            entries(100, () => randomBytes(1000)),
+            { timeout: 200 },
+          ),
         ),
       )
       release()
