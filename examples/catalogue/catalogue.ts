@@ -46,7 +46,7 @@ export class Catalogue {
       from = 'source'
       return new Map((await this.#source.findMany(missing)).map((product) => [product.id, product]))
     }
-    const found = await this.#cache.getOrSetMany<Product | undefined>(ids, load, LOADED)
+    const found = await this.#cache.getOrSetMany(ids, load, LOADED)
     return { value: found.filter((product) => product !== undefined), from }
   }
 

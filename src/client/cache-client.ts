@@ -277,23 +277,30 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return rateLimit(this.#calls, key, options)
   }
 
-  getOrSet<T = V>(key: string, load: Loader<T>, options?: GetOrSetOptions<T>): Promise<T> {
+  // biome-ignore lint/complexity/noUselessTypeConstraint: the signature is that of `Cache`
+  getOrSet<Stored extends unknown = V, T extends Stored | undefined = Stored>(
+    key: string,
+    load: Loader<T, Stored>,
+    options?: GetOrSetOptions<T>,
+  ): Promise<T> {
     return getOrSet(this.#calls, key, load as Loader<unknown>, options) as Promise<T>
   }
 
   getOrSetMany<T = V>(
     keys: Iterable<string>,
-    load: LoaderOfMany<T>,
+    load: LoaderOfMany<T & V>,
     options?: GetOrSetOptions<T>,
-  ): Promise<T[]> {
-    return getOrSetMany(this.#calls, keys, load as LoaderOfMany<unknown>, options) as Promise<T[]>
+  ): Promise<(T | undefined)[]> {
+    return getOrSetMany(this.#calls, keys, load as LoaderOfMany<unknown>, options) as Promise<
+      (T | undefined)[]
+    >
   }
 
   wrap<A extends readonly unknown[], T>(
-    load: (...args: A) => T | Promise<T>,
+    load: (...args: A) => (T & (V | undefined)) | Promise<T & (V | undefined)>,
     options: WrapOptions<A, T>,
   ): (...args: A) => Promise<T> {
-    return wrap(this, load, options)
+    return wrap<A, T>(this, load, options)
   }
 
   mget(keys: Iterable<string>, options?: ReadOptions): Promise<(V | undefined)[]>

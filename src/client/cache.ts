@@ -92,21 +92,28 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /**
    * Returns the value, or loads and stores it. Only one of the processes that use the cluster loads a missing entry;
    * the others wait for its value. Rejects with the loader's own error if there is neither a stale value nor a
-   * fallback. If the cache has no type and the loader takes its context, name the result: `getOrSet<User>(key, load)`.
+   * fallback. The result has the type that the loader returns, which must fit the type of the cache. One type argument,
+   * as in `getOrSet<User>(key, load)`, replaces the type of the cache for the result and for `context.previous`. A
+   * declared type of the loader's context does so too.
    */
-  getOrSet<T = V>(key: string, load: Loader<T>, options?: GetOrSetOptions<T>): Promise<T>
+  // biome-ignore lint/complexity/noUselessTypeConstraint: TypeScript cannot match two declarations of this signature without it
+  getOrSet<Stored extends unknown = V, T extends Stored | undefined = Stored>(
+    key: string,
+    load: Loader<T, Stored>,
+    options?: GetOrSetOptions<T>,
+  ): Promise<T>
   /**
    * Returns the values of many keys, and loads the missing ones with one call of the loader. Values are in the order of
-   * the keys.
+   * the keys, with `undefined` for a key that the loader did not find.
    */
   getOrSetMany<T = V>(
     keys: Iterable<string>,
-    load: LoaderOfMany<T>,
+    load: LoaderOfMany<T & V>,
     options?: GetOrSetOptions<T>,
-  ): Promise<T[]>
+  ): Promise<(T | undefined)[]>
   /** Returns a function that answers from the cache: `wrap(readUser, { key: (id) => 'user:' + id })`. */
   wrap<A extends readonly unknown[], T>(
-    load: (...args: A) => T | Promise<T>,
+    load: (...args: A) => (T & (V | undefined)) | Promise<T & (V | undefined)>,
     options: WrapOptions<A, T>,
   ): (...args: A) => Promise<T>
 

@@ -18,6 +18,7 @@ import {
   ADJUST_LOAD,
   FailedLoad,
   type GetOrSetOptions,
+  isKeyFailure,
   type LoaderOfMany,
 } from '../client/loading/load-options.ts'
 import { resultsOfMset } from '../client/operations/mset-results.ts'
@@ -160,9 +161,14 @@ export class BatchWriter<T> {
   async #load(keys: string[], load: LoaderOfMany<unknown>): Promise<string[]> {
     const { entry, ttlJitter, options } = this.#plan
     const loaded = new Set<string>()
-    const noting: LoaderOfMany<unknown> = (missing, context) => {
+    const keyFailures = new Set<unknown>()
+    const noting: LoaderOfMany<unknown> = async (missing, context) => {
       for (const key of missing) loaded.add(key)
-      return load(missing, context)
+      const result = await load(missing, context)
+      // `getOrSetMany` refuses any other result, with advice.
+      if (Array.isArray(result) || result instanceof Map)
+        for (const value of result.values()) if (isKeyFailure(value)) keyFailures.add(value)
+      return result
     }
     const own = { ...entry, ...this.#loadOptions(), ttl: options.ttl, ttlJitter, signal: this.#signal }
     const { values, misses } = await this.#watching(() =>
@@ -172,8 +178,8 @@ export class BatchWriter<T> {
       const value = values[i]
       if (!(value instanceof FailedLoad))
         return this.#count(key, loaded.has(key) && value !== undefined, misses.get(key))
-      // A `ValueMismatch` fails only this key. Any other error comes from the loader, and ends the run.
-      if (!(value.error instanceof ValueMismatch)) throw value.error
+      // A `ValueMismatch` or an error that the loader has returned fails only this key. Any other error ends the run.
+      if (!(value.error instanceof ValueMismatch || keyFailures.has(value.error))) throw value.error
       this.#fail(key, value.error)
       return false
     })

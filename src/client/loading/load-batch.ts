@@ -8,7 +8,7 @@ import type { Timer } from '../../kernel/scheduler.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { Breaker } from './breaker.ts'
 import { isCallersAbort } from './load-end.ts'
-import type { Loader, LoaderContext, LoaderOfMany } from './load-options.ts'
+import { isKeyFailure, type Loader, type LoaderContext, type LoaderOfMany } from './load-options.ts'
 
 const BATCH_DELAY_MS = 20
 
@@ -81,7 +81,11 @@ export class LoadBatch {
         loaderResult instanceof Map
           ? mapReader(loaderResult, keys)
           : arrayReader(loaderResult, keys, loaderKeys)
-      for (const [i, { context, resolve }] of waiting.entries()) resolve(valueFor(context.key, i))
+      for (const [i, { context, resolve, reject }] of waiting.entries()) {
+        const value = valueFor(context.key, i)
+        if (isKeyFailure(value)) reject(value)
+        else resolve(value)
+      }
     } catch (error) {
       for (const { reject } of waiting) reject(error)
     }

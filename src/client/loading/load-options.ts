@@ -57,19 +57,31 @@ export interface LoaderContext<V = unknown> {
 
 export type LoadedOptions = Pick<SetOptions, 'ttl' | 'grace' | 'tags' | 'accessControl' | 'encryption'>
 
-export type Loader<V> = (context: LoaderContext<V>) => V | Promise<V>
+/** Loads the value of one key. `Previous` is the type of the value in `context.previous`. */
+export type Loader<V, Previous = V> = (context: LoaderContext<Previous>) => V | Promise<V>
 
-/** Loads the values of several keys: in the order of the keys, or as a Map. A missing value is `undefined`. */
+/**
+ * Loads the values of several keys: in the order of the keys, or as a Map. A missing value is `undefined`. An `Error` in
+ * place of a value fails the load of that key.
+ */
 export type LoaderOfMany<V> = (
   keys: readonly string[],
   context: Pick<LoaderContext, 'signal'>,
 ) => LoadedMany<V> | Promise<LoadedMany<V>>
 
-type LoadedMany<V> = readonly (V | undefined)[] | ReadonlyMap<string, V>
+type LoadedMany<V> = readonly (V | Error | undefined)[] | ReadonlyMap<string, V | Error | undefined>
+
+/**
+ * Returns whether a loader of many keys has returned an error for a key. `Error.isError` finds the errors of other
+ * realms, and `instanceof` finds the errors of libraries that only inherit from `Error.prototype`.
+ */
+export function isKeyFailure(value: unknown): value is Error {
+  return value instanceof Error || Error.isError(value)
+}
 
 export interface WrapOptions<A extends readonly unknown[], T> extends GetOrSetOptions<T> {
-  /** The key of a call, or a function of its arguments that returns it. */
-  readonly key: string | ((...args: A) => string)
+  /** A function that returns the key for the arguments of a call. A function without inputs may have a fixed key. */
+  readonly key: ((...args: A) => string) | ([] extends A ? string : never)
 }
 
 /**

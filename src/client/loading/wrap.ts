@@ -1,38 +1,46 @@
 /**
  * `wrap` returns a function that answers from the cache. It refuses calls in which different arguments would share a
  * key, because they would get each other's results.
+ *
+ * A function with a fixed key gets no inputs at all. Comparing the inputs of its calls would not be enough, because
+ * other processes share the key, and an object can change between two calls.
  */
 
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
+import type { Cache } from '../cache.ts'
 import { isImmutable } from '../near-caches/shared-values.ts'
-import type { GetOrSetOptions, Loader, WrapOptions } from './load-options.ts'
-
-const KEY_FUNCTION_ADVICE = "give a function, such as { key: (id) => 'user:' + id }"
+import type { WrapOptions } from './load-options.ts'
 
 export function wrap<A extends readonly unknown[], T>(
-  cache: { getOrSet<V>(key: string, load: Loader<V>, options?: GetOrSetOptions<V>): Promise<V> },
+  cache: Pick<Cache, 'getOrSet'>,
   load: (...args: A) => T | Promise<T>,
   options: WrapOptions<A, T>,
 ): (...args: A) => Promise<T> {
   const { key, ...own } = options ?? {}
   if (typeof load !== 'function' || (typeof key !== 'string' && typeof key !== 'function'))
     throw invalidArgument('wrap needs a function and its key: wrap(load, { key: (id) => String(id) })')
-  const keyOf = typeof key === 'string' ? fixedKey<A>(key, load.length) : key
+  if (typeof key === 'string') {
+    const loadWithoutInputs = (): T | Promise<T> => Reflect.apply(load, forbiddenThis(key), [])
+    return (...args) =>
+      args.every((arg) => arg === undefined)
+        ? cache.getOrSet<T>(key, loadWithoutInputs, own)
+        : Promise.reject(fixedKeyError(key, 'was called with arguments'))
+  }
   return function (this: unknown, ...args: A): Promise<T> {
     try {
-      // Both casts are safe: the copy of `args` has the parameters of the key function.
-      const callKey = checkGeneratedKey(keyOf.apply(this, [...args] as never))
+      const currentKey = (): string => Reflect.apply(key, this, args)
+      const callKey = checkGeneratedKey(currentKey())
       const loadLater = (): T | Promise<T> => {
-        // The loader runs later. If an argument has changed by then, the result would be stored under the wrong key.
-        if (typeof key === 'function' && hasObjects(args) && key.apply(this, [...args] as never) !== callKey)
+        // The loader runs later. If an input has changed by then, the result would be stored under the wrong key.
+        if (![this, ...args].every(isImmutable) && currentKey() !== callKey)
           throw new CacheError(
             'INVALID_ARGUMENT',
-            `an argument of a wrapped function was changed after the call, and its key is no longer ${quoteKey(callKey)}: pass a copy`,
+            `an argument of a wrapped function, or its \`this\`, was changed after the call, and its key is no longer ${quoteKey(callKey)}: pass a copy`,
             { key: callKey },
           )
         return Reflect.apply(load, this, args)
       }
-      return cache.getOrSet<T>(callKey, loadLater, own as GetOrSetOptions<T>)
+      return cache.getOrSet<T>(callKey, loadLater, own)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -40,47 +48,26 @@ export function wrap<A extends readonly unknown[], T>(
 }
 
 /**
- * Returns a key function for a constant key. It throws or warns if the arguments differ from those of the first call.
+ * Returns the `this` of a function with a fixed key, which throws when a property is read. A call as a method cannot be
+ * refused beforehand, because most functions that are stored in an object do not use `this`.
  */
-function fixedKey<A extends readonly unknown[]>(key: string, parameterCount: number): (...args: A) => string {
-  /**
-   * `this` and the arguments of the first call. Each object is in its own WeakSet, so that it can be garbage-collected.
-   */
-  let firstInputs: readonly unknown[] | undefined
-  let hasWarned = false
-  return function (this: unknown, ...args: A): string {
-    const inputs = [this, ...args]
-    firstInputs ??= inputs.map((input) => (isObject(input) ? new WeakSet([input]) : input))
-    for (let i = 0; i < Math.max(firstInputs.length, inputs.length); i++) {
-      const firstInput = firstInputs[i]
-      const input: unknown = inputs[i]
-      if (
-        firstInput instanceof WeakSet
-          ? isObject(input) && firstInput.has(input)
-          : Object.is(input, firstInput)
-      )
-        continue
-      const text = `a wrapped function with the fixed key ${quoteKey(key)} was called with ${i === 0 ? 'another `this`' : 'other arguments'} than before: ${KEY_FUNCTION_ADVICE}`
-      if (i >= 1 && i <= parameterCount && isImmutable(inputs[i]))
-        throw new CacheError('INVALID_ARGUMENT', text, { key })
-      // This only warns, because the argument may not affect the result: it may be a connection, or an ignored event.
-      if (!hasWarned) process.emitWarning(text, { type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
-      hasWarned = true
-    }
-    return key
+function forbiddenThis(key: string): object {
+  const refuse = (): never => {
+    throw fixedKeyError(key, 'uses `this`')
   }
+  return new Proxy({}, { get: refuse, has: refuse, ownKeys: refuse })
 }
 
-function isObject(value: unknown): value is object {
-  return typeof value === 'function' || !isImmutable(value)
-}
-
-function hasObjects(args: readonly unknown[]): boolean {
-  return !args.every(isImmutable)
+function fixedKeyError(key: string, what: string): CacheError {
+  return new CacheError(
+    'INVALID_ARGUMENT',
+    `a wrapped function with the fixed key ${quoteKey(key)} ${what}, so callers could get each other's results: give a function as its key, such as { key: (id) => 'user:' + id }`,
+    { key },
+  )
 }
 
 function checkGeneratedKey(key: string): string {
-  if (typeof key !== 'string' || !/\[object (Object|Map|Set|Promise)\]/.test(key)) return key
+  if (typeof key !== 'string' || !/\[object \w+\]/.test(key)) return key
   throw new CacheError(
     'INVALID_ARGUMENT',
     `the key ${quoteKey(key)} of a wrapped function is the same for all objects: make it of their members`,

@@ -5,6 +5,8 @@
 
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
+import type { CacheClient } from '../../../src/client/cache-client.ts'
+import type { Loader } from '../../../src/client/loading/load-options.ts'
 import type { Entry } from '../../../src/client/operations/entry.ts'
 import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
@@ -76,7 +78,7 @@ it('a call that takes a function infers its result, or takes it from a type argu
   const results = await run(
     Promise.all([
       cache.getOrSet('plain', () => find()),
-      cache.getOrSet<User>('signal', ({ signal }) => find(signal)),
+      cache.getOrSet('signal', ({ signal }) => find(signal)),
       cache.getOrSet<User>('previous', ({ previous }) => previous?.value ?? find()),
       cache.wrap(async (_id: number) => find(), { key: (id) => `wrapped:${id}` })(1),
       cache.withLock('lock', (lock) => find(lock.signal)),
@@ -85,19 +87,50 @@ it('a call that takes a function infers its result, or takes it from a type argu
   expectTypeOf(results).toEqualTypeOf<[User, User, User, User, User]>()
   expect(results.map(({ name }) => name)).toEqual(Array(5).fill('Ada'))
 
-  const skipped = await run(
-    cache.getOrSet<User | undefined>('skip', async ({ key, skip }) => (key ? skip() : find())),
-  )
+  const skipped = await run(cache.getOrSet('skip', async ({ key, skip }) => (key ? skip() : find())))
   expectTypeOf(skipped).toEqualTypeOf<User | undefined>()
   const many = await run(
     cache.getOrSetMany(['many'], (keys, { signal }) => Promise.all(keys.map(() => find(signal)))),
   )
-  expectTypeOf(many).toEqualTypeOf<User[]>()
+  expectTypeOf(many).toEqualTypeOf<(User | undefined)[]>()
   const typed = await run(
     cache.region<User | null>('sessions').getOrSet('none', ({ previous }) => previous?.value ?? null),
   )
   expectTypeOf(typed).toEqualTypeOf<User | null>()
   expect([skipped, many, typed]).toEqual([undefined, [{ name: 'Ada' }], null])
+})
+
+it('a typed cache takes only loaders of its type, unless the call has a type argument', async () => {
+  const { cache, run } = await open()
+  const users = cache.region<User>('sessions')
+  const loadNumber: Loader<number> = () => 42
+  const mistakes = () => [
+    // @ts-expect-error the loader returns a number
+    users.getOrSet('a', () => 42),
+    // @ts-expect-error a loader that takes its context returns a string
+    users.getOrSet('a', async ({ key }) => key),
+    // @ts-expect-error the loader returns numbers
+    users.getOrSetMany(['a'], () => [42]),
+    // @ts-expect-error the function returns a number
+    users.wrap(() => 42, { key: 'a' }),
+    // @ts-expect-error a function with arguments needs a function as its key
+    users.wrap((name: string) => ({ name }), { key: 'a' }),
+  ]
+  expectTypeOf(mistakes).toBeFunction()
+  // A second declaration of the methods, such as that of the other package, still fits a cache without a type.
+  expectTypeOf<CacheClient<User>>().toExtend<Cache>()
+
+  const find = (): User | undefined => undefined
+  const results = await run(
+    Promise.all([
+      users.getOrSet('missing', find),
+      users.getOrSet<number>('number', () => 42),
+      cache.getOrSet('declared', loadNumber),
+      users.getOrSetMany(['many'], (keys) => keys.map((key) => (key ? find() : new Error('no key')))),
+    ]),
+  )
+  expectTypeOf(results).toEqualTypeOf<[User | undefined, number, number, (User | undefined)[]]>()
+  expect(results).toEqual([undefined, 42, 42, [undefined]])
 })
 
 // Overloads that infer the result of a loader with a context would break the generic wrapper.
@@ -111,7 +144,7 @@ it('getOrSet can be wrapped, and called on a union of caches', async () => {
   const calls = [
     throughGeneric,
     wrapped('k', () => 1),
-    ...either.map((one) => one.getOrSet('union', () => 1)),
+    ...either.map((one) => one.getOrSet<number>('union', () => 1)),
   ]
   expect(await run(Promise.all(calls))).toEqual([1, 1, 1, 1])
 })

@@ -277,7 +277,7 @@ describe('the code that runs loaders', () => {
 
   it('does not retain the "this" value or the arguments of the first call to a wrapped function', async () => {
     const { cache, run } = await openOwnCluster({}, SINGLE_NODE)
-    const wrapped = cache.wrap((_: object) => 1, { key: 'k' })
+    const wrapped = cache.wrap((_: object) => 1, { key: () => 'k' })
     await run(wrapped.call(garbage.watch({}), garbage.watch({})))
     expect(await garbage.kept()).toEqual([false, false])
     expect(wrapped).toBeDefined()

@@ -98,6 +98,17 @@ describe('keys passed to warm()', () => {
     expect(await on.run(on.cache.get('k0'))).toBe('k0')
   })
 
+  it('count as failed if the loader returns an Error for them, and the run goes on', async () => {
+    const on = await open()
+    const error = new Error('no access')
+    const load = (keys: readonly string[]) => keys.map((one) => (one === 'k0' ? error : one))
+    expect(await on.run(warmerOf(on).warm(['k0', 'k1'], { load }))).toMatchObject({
+      stored: 1,
+      failures: [{ key: 'k0', error }],
+    })
+    expect(await on.run(on.cache.keys())).toEqual(['k1'])
+  })
+
   it('count as stored only after the write has succeeded, even in a region with returnEarly', async () => {
     const on = await open()
     const load = async (keys: readonly string[]) => {

@@ -1,5 +1,6 @@
 /** Tests the arguments and results of loaders and wrapped functions, and when their values are stored. */
 
+import { runInNewContext } from 'node:vm'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../../src/client/cache.ts'
 import type { NotStored } from '../../../../src/client/connection/connection-status.ts'
@@ -153,12 +154,94 @@ describe('a wrapped function', () => {
     expect(await run(cache.keys())).toEqual([])
   })
 
-  it('rejects calls that would cache different arguments under the same key', async () => {
-    const fixed = cache.wrap((id: number) => id, { key: 'user' })
-    expect([await run(fixed(1)), await run(fixed(1))]).toEqual([1, 1])
-    await expect(fixed(2)).rejects.toMatchObject(refusal('other arguments'))
-    const byObject = cache.wrap((query: object) => query, { key: (query) => `user:${query}` })
-    await expect(byObject({ id: 1 })).rejects.toMatchObject(refusal('same for all objects'))
+  it('fails if a later mutation of "this" changes the cache key of a running call', async () => {
+    const session = {
+      user: 'Ada',
+      orders: cache.wrap(
+        function (this: { user: string }) {
+          return this.user
+        },
+        {
+          key(this: { user: string }) {
+            return this.user
+          },
+        },
+      ),
+    }
+    const found = session.orders()
+    session.user = 'Bob'
+    await expect(run(found)).rejects.toMatchObject(refusal('was changed after the call'))
+    expect(await run(cache.keys())).toEqual([])
+  })
+
+  it.each([1, null, 'Ada', { user: 'Ada' }, () => 'Ada'])(
+    'with a fixed key rejects the argument %o, whether or not the key has an entry',
+    async (argument) => {
+      const fixed = cache.wrap((user: unknown = 'guest') => `orders of ${user}`, { key: 'orders' })
+      await expect(fixed(argument)).rejects.toMatchObject(refusal('was called with arguments'))
+      expect([await run(fixed()), await run(fixed(undefined))]).toEqual([
+        'orders of guest',
+        'orders of guest',
+      ])
+      await expect(fixed(argument)).rejects.toMatchObject(refusal('was called with arguments'))
+    },
+  )
+
+  it('with a fixed key can be a method, but fails if it uses "this"', async () => {
+    const session = {
+      user: 'Ada',
+      motto: cache.wrap(() => 'hello', { key: 'motto' }),
+      orders: cache.wrap(
+        function (this: { user: string }) {
+          return this.user
+        },
+        { key: 'orders' },
+      ),
+    }
+    expect(await run(session.motto())).toBe('hello')
+    await expect(run(session.orders())).rejects.toMatchObject(refusal('uses `this`'))
+    expect(await run(cache.keys())).toEqual(['motto'])
+  })
+
+  it.each([{ id: 1 }, new Headers({ id: '1' })])(
+    'rejects a key that is made of the object %o',
+    async (query) => {
+      const byObject = cache.wrap((given: object) => given, { key: (given) => `user:${given}` })
+      await expect(byObject(query)).rejects.toMatchObject(refusal('same for all objects'))
+    },
+  )
+})
+
+describe('an Error that the loader of getOrSetMany returns for a key', () => {
+  const error = new Error('no access to b')
+
+  it.each([
+    ['an array', error, (failure: Error) => [1, failure]],
+    [
+      'a Map',
+      error,
+      (failure: Error) =>
+        new Map<string, number | Error>([
+          ['a', 1],
+          ['b', failure],
+        ]),
+    ],
+    [
+      'an array of another realm',
+      runInNewContext('new Error("no")') as Error,
+      (failure: Error) => [1, failure],
+    ],
+  ])('in %s rejects the call, and only the other keys are stored', async (_, failure, resultWith) => {
+    await expect(run(cache.getOrSetMany(['a', 'b'], () => resultWith(failure)))).rejects.toBe(failure)
+    await cluster.time.advance(100)
+    expect(await run(cache.mget(['a', 'b']))).toEqual([1, undefined])
+  })
+
+  it('is replaced by the stale value or the fallback of that key', async () => {
+    await stale('old')
+    const options = { grace: '1h', fallback: 'fallback' } as const
+    const load = (keys: readonly string[]) => keys.map((key) => (key === 'a' ? 'new' : error))
+    expect(await run(cache.getOrSetMany(['a', 'b', 'k'], load, options))).toEqual(['new', 'fallback', 'old'])
   })
 })
 
