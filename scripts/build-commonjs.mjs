@@ -69,7 +69,7 @@ async function bundle() {
     external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependenciesMeta }),
     platform: 'node',
     format: 'cjs',
-    target: 'node20.19',
+    target: 'node26',
     // Dynamic imports are converted to `require`, because Jest does not support import() in CommonJS.
     supported: { 'dynamic-import': false },
     charset: 'utf8',

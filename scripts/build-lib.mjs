@@ -101,7 +101,7 @@ const settings = {
   metafile: true,
   platform: 'node',
   format: 'esm',
-  target: 'node20.19',
+  target: 'node26',
   chunkNames: '[name]-[hash]',
   // The output is pure ASCII, so that it loads faster. A single non-ASCII character would make V8 store the whole file
   // with two bytes per character.

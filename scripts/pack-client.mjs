@@ -36,7 +36,7 @@ const settings = {
   external: Object.keys(peers),
   metafile: true,
   platform: 'node',
-  target: 'node20.19',
+  target: 'node26',
   charset: 'ascii',
   legalComments: 'none',
   logLevel: 'warning',

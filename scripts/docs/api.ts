@@ -8,7 +8,7 @@
 
 import { readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
-import ts from 'typescript'
+import ts from 'typescript6'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 

@@ -4,7 +4,7 @@
  */
 
 import { once } from 'node:events'
-import { createServer as createHttp2Server } from 'node:http2'
+import { createServer as createHttp2Server, type ServerHttp2Stream } from 'node:http2'
 import { connect, createServer, Socket } from 'node:net'
 import { setImmediate as turn } from 'node:timers/promises'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -132,7 +132,7 @@ describe("negotiation of ringcache's own HTTP/2 framing (the direct path)", () =
 
   it('a client falls back to ordinary HTTP/2 without an extra request, and negotiates again when it reconnects', async () => {
     let requests = 0
-    const earlier = createHttp2Server().on('stream', (stream) => {
+    const earlier = createHttp2Server().on('stream', (stream: ServerHttp2Stream) => {
       requests++
       stream.respond({ 'content-type': 'application/grpc' })
       stream.on('error', () => {}).pipe(stream)

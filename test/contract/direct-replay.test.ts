@@ -40,8 +40,8 @@ beforeAll(async () => {
   })
   const tap = createServer((dialler) => {
     const toNode = connect(NODE_PORT, '127.0.0.1').on('error', () => {})
-    dialler.on('error', () => {}).on('data', (bytes) => sent.dialler.push(bytes))
-    toNode.on('data', (bytes) => sent.node.push(bytes))
+    dialler.on('error', () => {}).on('data', (bytes: Buffer) => sent.dialler.push(bytes))
+    toNode.on('data', (bytes: Buffer) => sent.node.push(bytes))
     dialler.pipe(toNode).pipe(dialler)
   })
   await once(tap.listen(TAP_PORT, '127.0.0.1'), 'listening')
@@ -120,7 +120,7 @@ function withoutPingAnswers(frames: readonly Buffer[]): Buffer {
 
 function framesFrom(socket: Socket, prefaceBytes: number): () => Buffer[] {
   const reads: Buffer[] = []
-  socket.on('data', (bytes) => reads.push(bytes)).on('error', () => {})
+  socket.on('data', (bytes: Buffer) => reads.push(bytes)).on('error', () => {})
   return () => framesOf(Buffer.concat(reads).subarray(prefaceBytes))
 }
 

@@ -16,6 +16,7 @@ it('a connection is full while the kernel takes no more bytes, although its wind
   const socket = connectSocket((server.address() as AddressInfo).port, '127.0.0.1')
   const received = socket.pipe(new PassThrough())
   const client = connect('http://127.0.0.1', {
+    // @ts-expect-error The types list only pairs of web streams, but Node.js also takes a pair of its own streams.
     createConnection: () => Duplex.from({ readable: received, writable: socket }),
     settings: { initialWindowSize: 2 * REPLY_BYTES },
   })

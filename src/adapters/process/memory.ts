@@ -1,6 +1,6 @@
 /** Samples the memory of this process after allocations and garbage collections, and limits its garbage. */
 
-import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks'
+import { constants, PerformanceObserver } from 'node:perf_hooks'
 import type { Log } from '../../kernel/log.ts'
 import { processFullBytes } from '../../kernel/memory/memory-account.ts'
 import {
@@ -67,9 +67,7 @@ export class SystemMemory implements ProcessMemory {
     allocationListeners.add(this.#onActivity)
     this.#collections = new PerformanceObserver((list) => {
       for (const { startTime, duration } of list.getEntries()) onPause?.(startTime, startTime + duration)
-      const kinds = list
-        .getEntries()
-        .map((entry) => (Reflect.get(entry, 'detail') as NodeGCPerformanceDetail).kind)
+      const kinds = list.getEntries().map((entry) => (Reflect.get(entry, 'detail') as { kind: number }).kind)
       if (kinds.includes(constants.NODE_PERFORMANCE_GC_MAJOR)) this.#garbage?.onFullCollection()
       this.#onActivity()
     })

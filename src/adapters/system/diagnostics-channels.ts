@@ -13,7 +13,7 @@ import type {
   WorkMessage,
 } from '../../observability/call-observer.ts'
 
-export type WorkChannel<M extends WorkMessage> = TracingChannel<unknown, M>
+export type WorkChannel<M extends WorkMessage> = TracingChannel<M>
 
 export const callChannel: WorkChannel<CallMessage> = tracingChannel('ringcache:call')
 export const loadChannel: WorkChannel<LoadMessage> = tracingChannel('ringcache:load')

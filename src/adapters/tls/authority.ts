@@ -107,7 +107,7 @@ function newKeys(): { readonly key: string; readonly publicDer: Buffer } {
 }
 
 function publicKeyOf(der: Buffer): Promise<webcrypto.CryptoKey> {
-  return webcrypto.subtle.importKey('spki', der, ALGORITHM, true, ['verify'])
+  return webcrypto.subtle.importKey('spki', Uint8Array.from(der), ALGORITHM, true, ['verify'])
 }
 
 function signingKeyOf(pem: string): Promise<webcrypto.CryptoKey> {

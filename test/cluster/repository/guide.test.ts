@@ -98,7 +98,7 @@ describe('every example in the guide', () => {
   })
 
   it.runIf(isFull)('has correct types', async () => {
-    const { default: ts } = await import('typescript')
+    const { default: ts } = await import('typescript6')
     const files = new Map(EXAMPLES.map(({ name, code }) => [join(GUIDE, `${name}.ts`), `${code}\nexport {}`]))
     files.set(join(GUIDE, 'declarations.d.ts'), DECLARATIONS)
     const root = join(GUIDE, '../..')

@@ -66,7 +66,7 @@ export class RawHttp2 {
 
   private constructor(socket: Socket) {
     this.socket = socket
-    socket.on('data', (bytes) => this.#read(bytes))
+    socket.on('data', (bytes: Buffer) => this.#read(bytes))
     socket.on('error', () => {})
     socket.on('close', () => {
       this.closed = true

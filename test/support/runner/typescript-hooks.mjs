@@ -13,7 +13,7 @@ const CACHE = fileURLToPath(new URL('../../../.ringcache/modules', import.meta.u
 const OPTIONS = {
   loader: 'ts',
   format: 'esm',
-  target: 'node20.19',
+  target: 'node26',
   sourcemap: 'inline',
   sourcesContent: false,
   tsconfigRaw: { compilerOptions: { verbatimModuleSyntax: true } },

@@ -55,7 +55,7 @@ export class WireTap implements AsyncDisposable {
         [far, near],
       ] as const) {
         this.#sockets.add(from)
-        from.on('data', (chunk) => chunks.push(chunk))
+        from.on('data', (chunk: Buffer) => chunks.push(chunk))
         from.on('error', () => {})
         from.on('close', () => {
           this.#sockets.delete(from)

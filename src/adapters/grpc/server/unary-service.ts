@@ -3,7 +3,7 @@
  * errors as a gRPC status with the error's code in the trailer `ringcache-code`.
  */
 
-import { setMaxListeners } from 'node:events'
+import { type EventEmitter, setMaxListeners } from 'node:events'
 import {
   Metadata,
   type ServerUnaryCall,
@@ -155,7 +155,8 @@ export function contextOf(
   // grpc-js starts a handler even if it has already ended the call, as after a deadline that passed before the request
   // was complete. No event follows then.
   if (stream.writableEnded || stream.closed || stream.destroyed) controller.abort()
-  call.on('cancelled', () => controller.abort())
+  const events: EventEmitter = call
+  events.on('cancelled', () => controller.abort())
   const deadline = call.getDeadline()
   const atMs = deadline instanceof Date ? deadline.getTime() : deadline
   const timeoutMs = Number.isFinite(atMs) ? Math.max(1, atMs - Date.now()) : undefined
