@@ -1,5 +1,6 @@
 /** Suggests what the user probably meant by an invalid value or option name in the configuration. */
 
+import { editDistance } from '../kernel/text/edit-distance.ts'
 import { misleadingCharacter } from './characters.ts'
 import { AMBIGUOUS_NUMBER, bareDuration, type Kind } from './kinds.ts'
 
@@ -85,25 +86,8 @@ export function closest(word: string, names: readonly string[]): string | undefi
   let best: string | undefined
   let bestEdits = Math.min(EDITS_MAX, Math.ceil(word.length / 2) - 1) + 1
   for (const name of names) {
-    const edits = editDistance(word.toLowerCase(), name.toLowerCase())
+    const edits = editDistance(word.toLowerCase(), name.toLowerCase(), EDITS_MAX)
     if (edits < bestEdits) [best, bestEdits] = [name, edits]
   }
   return best
-}
-
-/** The Damerau-Levenshtein distance: a swap of neighbouring letters counts as one edit. */
-function editDistance(a: string, b: string): number {
-  const rows: number[][] = [Array.from({ length: b.length + 1 }, (_, j) => j)]
-  const cell = (i: number, j: number): number => rows[i]?.[j] ?? Number.POSITIVE_INFINITY
-  for (let i = 1; i <= a.length; i++) {
-    const row = [i]
-    rows.push(row)
-    for (let j = 1; j <= b.length; j++) {
-      const same = a[i - 1] === b[j - 1]
-      let edits = Math.min(cell(i - 1, j) + 1, cell(i, j - 1) + 1, cell(i - 1, j - 1) + (same ? 0 : 1))
-      if (a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1]) edits = Math.min(edits, cell(i - 2, j - 2) + 1)
-      row.push(edits)
-    }
-  }
-  return cell(a.length, b.length)
 }

@@ -1,6 +1,6 @@
 /** `ringcache metrics show`: the metrics of one or all nodes, in the text format of Prometheus. */
 
-import { prometheusText } from '../../adapters/prometheus/exposition.ts'
+import { prometheusText } from '../../observability/exposition.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'

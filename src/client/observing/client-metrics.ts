@@ -1,13 +1,13 @@
 /** Exposes a client's counters to the application, as an object and in the text format of Prometheus. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
+import { prometheusText as formatFamilies } from '../../observability/exposition.ts'
+import type { Labels, MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 import type { Cache } from '../cache.ts'
 import { CacheClient } from '../cache-client.ts'
 import { refuseOtherVersion } from '../other-package.ts'
 import type { ClientMetrics, RegionMetrics } from './client-meter.ts'
 import type { DurationHistogram } from './durations.ts'
-
-type Labels = Readonly<Record<string, string>>
 
 const COUNTERS: readonly [name: string, help: string, of: (region: RegionMetrics) => number][] = [
   ['calls', 'Calls of the application.', (region) => region.calls],
@@ -34,63 +34,48 @@ export function clientMetrics<V>(cache: Cache<V>): ClientMetrics {
 export function prometheusText<V>(cache: Cache<V>): string {
   const metrics = clientMetrics(cache)
   const regions = Object.entries(metrics.regions)
-  const formatCounter = (name: string, help: string, samples: readonly [Labels, number][]): string =>
-    formatFamily(
-      `${name}_total`,
-      'counter',
-      help,
-      samples.map(([labels, value]) => formatSample('', labels, value)),
-    )
-  return [
-    ...COUNTERS.map(([name, help, of]) =>
-      formatCounter(
-        name,
+  const families: MetricFamily[] = [
+    ...COUNTERS.map(
+      ([name, help, of]): MetricFamily => ({
+        name: `ringcache_client_${name}_total`,
+        type: 'counter',
         help,
-        regions.map(([region, counts]) => [{ region }, of(counts)]),
+        samples: regions.map(([region, counts]) => ({ labels: { region }, value: of(counts) })),
+      }),
+    ),
+    {
+      name: 'ringcache_client_errors_total',
+      type: 'counter',
+      help: 'Wrong arguments, and operations that failed after their last retry.',
+      samples: Object.entries(metrics.errors).map(([code, value]) => ({ labels: { code }, value })),
+    },
+    {
+      name: 'ringcache_client_load_duration_seconds',
+      type: 'histogram',
+      help: 'Runs of loaders and of store.load.',
+      samples: regions.flatMap(([region, { loads }]) => samplesOf({ region }, loads)),
+    },
+    {
+      name: 'ringcache_client_call_duration_seconds',
+      type: 'histogram',
+      help: 'Calls of the application, estimated from a sample under load.',
+      samples: regions.flatMap(([region, { latency }]) =>
+        Object.entries(latency).flatMap(([method, times]) => samplesOf({ region, method }, times)),
       ),
-    ),
-    formatCounter(
-      'errors',
-      'Wrong arguments, and operations that failed after their last retry.',
-      Object.entries(metrics.errors).map(([code, count]) => [{ code }, count]),
-    ),
-    formatFamily(
-      'load_duration_seconds',
-      'histogram',
-      'Runs of loaders and of store.load.',
-      regions.flatMap(([region, { loads }]) => formatHistogram({ region }, loads)),
-    ),
-    formatFamily(
-      'call_duration_seconds',
-      'histogram',
-      'Calls of the application, estimated from a sample under load.',
-      regions.flatMap(([region, { latency }]) =>
-        Object.entries(latency).flatMap(([method, times]) => formatHistogram({ region, method }, times)),
-      ),
-    ),
-  ].join('')
-}
-
-/** Formats one metric family. @param samples its lines, each without the leading metric name */
-function formatFamily(name: string, type: string, help: string, samples: readonly string[]): string {
-  const fullName = `ringcache_client_${name}`
-  return `# HELP ${fullName} ${help}\n# TYPE ${fullName} ${type}\n${samples.map((rest) => fullName + rest).join('')}`
-}
-
-function formatHistogram(labels: Labels, { buckets, sumMs, count }: DurationHistogram): string[] {
-  const upperBoundLabel = (ms: number): string => (Number.isFinite(ms) ? String(ms / 1000) : '+Inf')
-  return [
-    ...buckets.map((bucket) =>
-      formatSample('_bucket', { ...labels, le: upperBoundLabel(bucket.upToMs) }, bucket.count),
-    ),
-    formatSample('_sum', labels, sumMs / 1000),
-    formatSample('_count', labels, count),
+    },
   ]
+  return formatFamilies(families)
 }
 
-function formatSample(suffix: string, labels: Labels, value: number): string {
-  const pairs = Object.entries(labels).map(
-    ([name, text]) => `${name}="${text.replace(/[\\"]/g, '\\$&').replaceAll('\n', '\\n')}"`,
-  )
-  return `${suffix}{${pairs.join(',')}} ${value}\n`
+function samplesOf(labels: Labels, { buckets, sumMs, count }: DurationHistogram): MetricSample[] {
+  const bound = (ms: number): string => (Number.isFinite(ms) ? String(ms / 1000) : '+Inf')
+  return [
+    ...buckets.map((one) => ({
+      suffix: '_bucket',
+      labels: { ...labels, le: bound(one.upToMs) },
+      value: one.count,
+    })),
+    { suffix: '_sum', labels, value: sumMs / 1000 },
+    { suffix: '_count', labels, value: count },
+  ]
 }

@@ -10,6 +10,7 @@
 
 import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { IgnoredArguments, isOptionsObject } from '../../kernel/option-checks.ts'
+import { editDistance } from '../../kernel/text/edit-distance.ts'
 import { checkSignal } from '../calls/signals.ts'
 import {
   display,
@@ -233,24 +234,9 @@ function mapAdvice(method: Method): string {
 
 /** Whether one letter is missing, added, replaced or swapped with its neighbour. */
 function isTypoOf(callerName: string, name: string): boolean {
-  const shorterLength = Math.min(callerName.length, name.length)
-  let commonPrefix = 0
-  while (commonPrefix < shorterLength && callerName[commonPrefix] === name[commonPrefix]) commonPrefix++
-  let commonSuffix = 0
-  while (
-    commonSuffix < shorterLength - commonPrefix &&
-    callerName.at(-1 - commonSuffix) === name.at(-1 - commonSuffix)
-  )
-    commonSuffix++
-  const callerPart = callerName.slice(commonPrefix, callerName.length - commonSuffix)
-  const correctPart = name.slice(commonPrefix, name.length - commonSuffix)
-  if (callerPart.length + correctPart.length <= 1) return true
+  if (editDistance(callerName, name, 1) > 1) return false
   // In a short name another letter usually makes another word: `then` is not `when`.
-  if (callerPart.length === 1 && correctPart.length === 1) return name.length > 4 || name.includes(callerPart)
   return (
-    callerPart.length === 2 &&
-    callerPart[0] === correctPart[1] &&
-    callerPart[1] === correctPart[0] &&
-    correctPart.length === 2
+    name.length > 4 || callerName.length !== name.length || [...callerName].every((one) => name.includes(one))
   )
 }

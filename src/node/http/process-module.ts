@@ -1,7 +1,7 @@
 /** Opens the HTTP port, if the node has one, with the probes, the metrics and the routes of other modules. */
 
 import type { HttpPort } from '../../adapters/http/http-port.ts'
-import { prometheusText } from '../../adapters/prometheus/exposition.ts'
+import { prometheusText } from '../../observability/exposition.ts'
 import type { HttpReply } from '../../wire/services/http.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'

@@ -1,7 +1,7 @@
 /** Formats metrics in the text format of Prometheus (https://prometheus.io/docs/instrumenting/exposition_formats/). */
 
-import { escapeExceptNewlines } from '../../kernel/text/one-line.ts'
-import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
+import { escapeExceptNewlines } from '../kernel/text/one-line.ts'
+import type { MetricFamily, MetricSample } from './metric-families.ts'
 
 /** @param families the metric families. Their names must be distinct, and so must the series within each family. */
 export function prometheusText(families: readonly MetricFamily[]): string {

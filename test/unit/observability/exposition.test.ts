@@ -1,7 +1,7 @@
 /** Tests the output of metrics in the Prometheus text format. */
 
 import { expect, it } from 'vitest'
-import { prometheusText } from '../../../../src/adapters/prometheus/exposition.ts'
+import { prometheusText } from '../../../src/observability/exposition.ts'
 
 it('prometheusText writes each metric family once, with its help, type and samples', async () => {
   const text = await prometheusText([
