@@ -9,6 +9,7 @@
 import { hash } from 'node:crypto'
 import type { Cache } from '../client/cache.ts'
 import type { CacheClient } from '../client/cache-client.ts'
+import { escapeGlob } from '../kernel/glob/escape-glob.ts'
 
 type Library = 'bentocache' | 'express-session' | 'keyv' | 'unstorage'
 
@@ -49,5 +50,5 @@ function ownerTag(cache: Cache, library: Library): string {
 }
 
 function patternOf(prefix: string): string {
-  return `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`
+  return `${escapeGlob(prefix)}*`
 }

@@ -12,6 +12,7 @@ import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import { throwIfAborted } from '../../kernel/errors.ts'
+import { escapeGlob } from '../../kernel/glob/escape-glob.ts'
 import type { RegionMessage } from '../../wire/services/admin.ts'
 import { EntryLines, endLine, headLine } from './entry-line.ts'
 import { RateLimiter, type TimePorts } from './rate-limiter.ts'
@@ -81,7 +82,7 @@ export class Exporter {
     this.counts.region = region
     const { prefix, signal } = this.#options
     const cache = this.#client.region<RawValue>(region)
-    const pattern = `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`
+    const pattern = `${escapeGlob(prefix)}*`
     let keys: string[] = []
     for await (const key of cache.scan(pattern, { signal })) {
       keys.push(key)

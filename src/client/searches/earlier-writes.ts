@@ -17,6 +17,7 @@
  */
 
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
+import { escapeGlob } from '../../kernel/glob/escape-glob.ts'
 import { Glob } from '../../kernel/glob/glob.ts'
 import { GlobIndex } from '../../kernel/glob/glob-index.ts'
 import type { Version } from '../../kernel/ids.ts'
@@ -435,7 +436,7 @@ class ListInvalidations {
 }
 
 function patternOfPrefix(prefix: string): Uint8Array {
-  return Buffer.from(`${prefix.replaceAll(/[*?[\\]/g, '\\$&')}*`)
+  return Buffer.from(`${escapeGlob(prefix)}*`)
 }
 
 /**

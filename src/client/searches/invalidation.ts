@@ -4,6 +4,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
+import { escapeGlob } from '../../kernel/glob/escape-glob.ts'
 import { ignoredArguments, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { sendWrite } from '../calls/write-call.ts'
@@ -29,7 +30,7 @@ async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<v
   const name = requireNonEmpty(key, "the key: invalidate('cascade', 'user:1')")
   await Promise.all([
     sendWrite(calls, 'delete', name, new DeleteMutation(undefined, calls.defaults), undefined),
-    byPattern(calls, [`${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`]),
+    byPattern(calls, [`${escapeGlob(name)}:*`]),
   ])
 }
 

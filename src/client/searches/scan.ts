@@ -8,6 +8,7 @@
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { escapeGlob } from '../../kernel/glob/escape-glob.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import { integerIn } from '../../kernel/option-checks.ts'
 import type { GroupRecord } from '../../topology/topology.ts'
@@ -220,7 +221,7 @@ export function encodePattern(prefix: string, pattern: string): Uint8Array {
   if (typeof pattern !== 'string' || pattern === '') {
     throw invalidArgument("a pattern must be a string such as 'user:*'")
   }
-  const prefixedPattern = prefix.replace(/[*?[\]\\]/g, '\\$&') + pattern
+  const prefixedPattern = escapeGlob(prefix) + pattern
   const bytes = Buffer.from(prefixedPattern, 'utf8')
   if (bytes.length > KEY_BYTES_MAX) {
     throw invalidArgument(`the pattern takes more than ${KEY_BYTES_MAX} bytes, prefix included`)

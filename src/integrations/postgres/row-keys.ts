@@ -53,7 +53,7 @@ const TEXT = /^(text|character varying|character|(?:.+\.)?citext)(?:\((\d+)\))?$
 export function keyPatternOf(columns: readonly string[], pattern: string | undefined): KeyPattern {
   if (pattern === undefined)
     return { names: columns, texts: ['', ...columns.slice(1).map(() => SEPARATOR), ''] }
-  const places = new RegExp(`\\{(${columns.map(escaped).join('|')})\\}`)
+  const places = new RegExp(`\\{(${columns.map(RegExp.escape).join('|')})\\}`)
   const pieces = typeof pattern === 'string' ? pattern.split(places) : []
   const names = pieces.filter((_, i) => i % 2 === 1)
   const texts = pieces.filter((_, i) => i % 2 === 0)
@@ -95,8 +95,11 @@ export class RowKeys {
     // Each column value ends at the first occurrence of the following separator, so matching takes linear time.
     const parts = texts
       .slice(1)
-      .map((text, i) => (i === columns.length - 1 ? '(.*)' : `((?:(?!${escaped(text)}).)*)`) + escaped(text))
-    this.#shape = new RegExp(`^${escaped(texts[0] ?? '')}${parts.join('')}$`, 's')
+      .map(
+        (text, i) =>
+          (i === columns.length - 1 ? '(.*)' : `((?:(?!${RegExp.escape(text)}).)*)`) + RegExp.escape(text),
+      )
+    this.#shape = new RegExp(`^${RegExp.escape(texts[0] ?? '')}${parts.join('')}$`, 's')
     this.#hasSpellings = this.#parts.some(({ canonicalKey }) => canonicalKey !== undefined)
   }
 
@@ -225,8 +228,4 @@ function withoutPadding(part: string): string {
   let end = part.length
   while (part[end - 1] === ' ') end--
   return part.slice(0, end)
-}
-
-function escaped(text: string): string {
-  return text.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&')
 }

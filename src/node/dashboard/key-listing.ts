@@ -1,6 +1,7 @@
 /** Lists the keys that match a prefix or a pattern, in pages that are limited in both size and time. */
 
 import type { Cache } from '../../client/cache.ts'
+import { escapeGlob } from '../../kernel/glob/escape-glob.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { KEYS_PER_PAGE, type ListedKeys } from '../../wire/services/dashboard.ts'
 
@@ -19,7 +20,7 @@ export async function listKeys(
   cursor: string,
 ): Promise<ListedKeys> {
   const controller = new AbortController()
-  const pattern = searchText.includes('*') ? searchText : `${searchText.replace(/[?[\]\\]/g, '\\$&')}*`
+  const pattern = searchText.includes('*') ? searchText : `${escapeGlob(searchText)}*`
   const scan = cache.scan(pattern, {
     batchSize: KEYS_PER_PAGE,
     signal: controller.signal,

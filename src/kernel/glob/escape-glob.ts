@@ -1,0 +1,4 @@
+/** Returns the glob pattern that matches exactly `text`. */
+export function escapeGlob(text: string): string {
+  return text.replace(/[*?[\]\\]/g, '\\$&')
+}
