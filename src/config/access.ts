@@ -5,7 +5,7 @@
 import { PERMISSIONS } from '../security/access.ts'
 import { mistakeIn, mistakeInAll } from '../security/access-rules.ts'
 import type { AccessRule, Permission } from '../topology/security-record.ts'
-import { type Kind, names } from './kinds.ts'
+import { choice, type Kind, names } from './kinds.ts'
 import { inherited, list, required, type Schema, section } from './option.ts'
 import type { Problem } from './problems.ts'
 
@@ -54,10 +54,10 @@ const permissions: Kind<readonly Permission[]> = {
   allowed: 'a list of read, write, delete, admin and monitor',
   example: 'such as [read, write]',
   text: false,
-  parse: (value) =>
-    Array.isArray(value) && value.length > 0 && value.every((one) => PERMISSIONS.includes(one))
-      ? [...new Set(value as Permission[])]
-      : undefined,
+  parse: (value) => {
+    const found = stringsIn(value)?.map(choice(...PERMISSIONS).parse)
+    return found?.every((one) => one !== undefined) ? [...new Set(found)] : undefined
+  },
 }
 
 const rule: Schema<AccessSection> = section({

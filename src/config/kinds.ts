@@ -76,11 +76,11 @@ export function share(min: number, max: number): Kind<number> {
 
 /** Extends `kind` to also accept `none`, 0 and `synonym`, which are all parsed as 0. */
 export function orNone(kind: Kind<number>, synonym: string = 'none'): Kind<number> {
+  const words = choice('none', synonym)
   return {
     ...kind,
     allowed: `none, or ${kind.allowed}`,
-    parse: (value) =>
-      value === 'none' || value === synonym || numberOf(value) === 0 ? 0 : kind.parse(value),
+    parse: (value) => (words.parse(value) !== undefined || numberOf(value) === 0 ? 0 : kind.parse(value)),
   }
 }
 
@@ -88,15 +88,20 @@ export const flag: Kind<boolean> = {
   allowed: 'true or false',
   text: false,
   parse: (value) =>
-    value === true || value === 'true' ? true : value === false || value === 'false' ? false : undefined,
+    typeof value === 'boolean' ? value : [true, false].find((one) => isWord(value, String(one))),
 }
 
+/** Accepts one of the words, in any letter case. */
 export function choice<const T extends string>(...choices: readonly T[]): Kind<T> {
   return {
     allowed: choices.join(', '),
     text: false,
-    parse: (value) => choices.find((one) => one === value),
+    parse: (value) => choices.find((one) => isWord(value, one)),
   }
+}
+
+function isWord(value: unknown, word: string): boolean {
+  return typeof value === 'string' && value.toLowerCase() === word.toLowerCase()
 }
 
 /** A short identifier. */
