@@ -26,7 +26,8 @@ regions:
   empty. A variable without a value is an error. Write \`$\${\` for the characters \`\${\`.
 - **Paths.** A leading \`~/\` is the home folder of the user that runs the node. A relative path starts at the folder of the file.
 - **Repetition.** Anchors and merge keys work (\`<<: *name\`). Put shared options under a name that begins with \`x-\`.
-- **Encoding.** UTF-8 or UTF-16. In other encodings only ASCII characters are allowed outside comments.
+- **Letter case.** A word from a list of allowed values may be written in any case: \`QUORUM\` means \`quorum\`. Names and paths are case-sensitive.
+- **Encoding.** UTF-8, or UTF-16 with a byte-order mark.
 - **Warnings.** A node logs a warning when it starts if a value is valid but probably not meant, such as a \`memory.limit\` above the
   memory of the machine or container.
 `

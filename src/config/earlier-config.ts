@@ -5,15 +5,15 @@
 
 import { parse } from 'yaml'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { checkedTextOfFile } from '../kernel/text/file-text.ts'
 import type { Applied } from './apply-plan.ts'
 import type { ClusterConfig } from './cluster-config.ts'
-import { decodeText } from './encoding.ts'
 import { parseClusterConfig, readBytes } from './load.ts'
 
 /** @throws CacheError CONFIGURATION */
 export async function loadEarlierConfig(path: string, current: ClusterConfig): Promise<Applied> {
   try {
-    const { text } = decodeText(await readBytes(path))
+    const text = checkedTextOfFile(await readBytes(path), path)
     const { nodes, replication, groups, regions, access } = parse(text, { merge: true })
     // Add the current nodes to the earlier configuration. Region defaults depend on the number of nodes, so adding a
     // node would otherwise look like an edit of a region.

@@ -14,12 +14,12 @@ import { homedir, totalmem } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CacheError } from '../kernel/errors.ts'
 import { isPemInPlace } from '../kernel/secret-places.ts'
+import { checkedTextOfFile } from '../kernel/text/file-text.ts'
 import { withAuthPaths } from './auth.ts'
 import { type ClusterConfig, complete } from './cluster-config.ts'
 import { containerMemoryBytes } from './container-memory.ts'
 import { contradictions } from './contradictions.ts'
 import { fitMemory } from './default-memory.ts'
-import { type DecodedText, decodeText } from './encoding.ts'
 import { withKeyPaths } from './encryption.ts'
 import { type Problem, problemText, valueAt } from './problems.ts'
 import { clusterSchema } from './schema.ts'
@@ -56,7 +56,8 @@ export async function loadClusterConfig(
   path: string,
   surroundings: Surroundings = currentSurroundings(),
 ): Promise<ClusterConfig> {
-  return resolvePathsAgainst(path, parse(decodeText(await readBytes(path)), basename(path), surroundings))
+  const text = checkedTextOfFile(await readBytes(path), basename(path))
+  return resolvePathsAgainst(path, parseClusterConfig(text, basename(path), surroundings))
 }
 
 /**
@@ -64,7 +65,7 @@ export async function loadClusterConfig(
  * @throws CacheError CONFIGURATION that lists every error in the text
  */
 export function parseClusterConfigAt(text: string, path: string): ClusterConfig {
-  return resolvePathsAgainst(path, parse({ text }, basename(path), currentSurroundings()))
+  return resolvePathsAgainst(path, parseClusterConfig(text, basename(path)))
 }
 
 function resolvePathsAgainst(path: string, config: ClusterConfig): ClusterConfig {
@@ -81,7 +82,18 @@ export function parseClusterConfig(
   fileName: string,
   surroundings: Surroundings = currentSurroundings(),
 ): ClusterConfig {
-  return parse({ text }, fileName, surroundings)
+  if (text.length > FILE_BYTES_MAX) throw tooLarge(fileName, 'characters')
+  try {
+    const { source, mistakes, explain } = yamlSource(text, fileName, surroundings.variables)
+    if (mistakes.length > 0) throw invalid(mistakes, explain)
+    return validate(source, surroundings)
+  } catch (cause) {
+    // A RangeError means that the recursive YAML parser has overflowed the stack.
+    if (!(cause instanceof RangeError)) throw cause
+    throw new CacheError('CONFIGURATION', `${fileName} is nested too deeply for a configuration file`, {
+      cause,
+    })
+  }
 }
 
 /**
@@ -142,28 +154,13 @@ function tooLarge(fileName: string, unit: string): CacheError {
   )
 }
 
-function parse(decoded: DecodedText, fileName: string, surroundings: Surroundings): ClusterConfig {
-  if (decoded.text.length > FILE_BYTES_MAX) throw tooLarge(fileName, 'characters')
-  try {
-    const { source, mistakes } = yamlSource(decoded, fileName, surroundings.variables)
-    if (mistakes.length > 0) throw invalid(mistakes)
-    return validate(source, surroundings)
-  } catch (cause) {
-    // A RangeError means that the recursive YAML parser has overflowed the stack.
-    if (!(cause instanceof RangeError)) throw cause
-    throw new CacheError('CONFIGURATION', `${fileName} is nested too deeply for a configuration file`, {
-      cause,
-    })
-  }
-}
-
 function validate(source: Source, { variables, home, memoryBytes, nodeCount }: Surroundings): ClusterConfig {
   const found: Problem[] = []
   const file = clusterSchema.read(source.value, [], found)
   const problems = found.filter(({ isOnlyInFile }) => source.isFile || !isOnlyInFile)
   if (file !== undefined && problems.length === 0) file.auth = withSecret(file.auth, variables, problems)
   if (file !== undefined && problems.length === 0) problems.push(...contradictions(file))
-  if (file === undefined || problems.length > 0) throw invalid(problems.map((one) => lineOf(one, source)))
+  if (file === undefined || problems.length > 0) throw invalid(problems, (one) => lineOf(one, source))
   const fitted = nodeCount && !file.memory.limit ? fitMemory(file, memoryBytes, nodeCount) : undefined
   // Skip the warning about too little memory if the limit was chosen automatically, because `fitMemory` has its own
   // warning.
@@ -204,8 +201,9 @@ function withPaths(config: ClusterConfig, change: (path: string) => string): Clu
   } as ClusterConfig
 }
 
-function invalid(lines: readonly string[]): CacheError {
-  const shown = lines.slice(0, PROBLEMS_MAX)
-  if (lines.length > shown.length) shown.push(`… and ${lines.length - shown.length} more`)
+/** Formats only the mistakes that are shown, because each of them takes a search through the file. */
+function invalid<T>(mistakes: readonly T[], format: (mistake: T) => string): CacheError {
+  const shown = mistakes.slice(0, PROBLEMS_MAX).map(format)
+  if (mistakes.length > shown.length) shown.push(`… and ${mistakes.length - shown.length} more`)
   return new CacheError('CONFIGURATION', shown.join('\n'))
 }

@@ -4,6 +4,7 @@
  */
 
 import {
+  type Alias,
   type Document,
   isAlias,
   isMap,
@@ -17,7 +18,6 @@ import {
   visit,
   type YAMLMap,
 } from 'yaml'
-import type { DecodedText } from './encoding.ts'
 import { AMBIGUOUS_NUMBER } from './kinds.ts'
 import { type OptionPath, quotesPartOf, type WrittenOption } from './problems.ts'
 import { type SyntaxMistake, syntaxMistakes } from './syntax.ts'
@@ -32,9 +32,14 @@ export interface Source {
   written(path: OptionPath): WrittenOption
 }
 
-/** The maximum number of uses of a YAML anchor, so that a small file cannot expand to a huge value. */
+/** The node that each alias refers to. */
+type Targets = Map<Alias, Node>
+
+/**
+ * The maximum number of anchors and aliases in a file, and of the uses of one anchor, so that a small file cannot expand
+ * to a huge value. The limit also bounds the time, because the YAML library searches all of them for each alias.
+ */
 const ALIASES_MAX = 10_000
-const REPLACEMENT_CHARACTER = '\ufffd'
 /** Captures the value of a secret option in a line, unless the value is a reference to an environment variable. */
 const SECRET_VALUE = /\b(?:secret|previousSecret|secretFile|hash)["']?:(?!\s*["']?\$\{\w+[}:])(.*)/
 
@@ -51,32 +56,29 @@ export function objectSource(value: unknown, name: string): Source {
   }
 }
 
-/** Parses YAML. Syntax errors are returned as lines of text with their positions. */
+/** Parses YAML. `explain` formats one of the syntax errors as a line of text with its position. */
 export function yamlSource(
-  decoded: DecodedText,
+  content: string,
   file: string,
   variables: Variables,
-): { source: Source; mistakes: readonly string[] } {
-  const text = decoded.text.replace(/\r\n?/g, '\n')
+): { source: Source; mistakes: readonly SyntaxMistake[]; explain: (mistake: SyntaxMistake) => string } {
+  const text = content.replace(/\r\n?/g, '\n')
   const lines = new LineCounter()
   const document = parseDocument(text, {
     lineCounter: lines,
     prettyErrors: false,
     stringKeys: true,
     merge: true,
+    // The library compares each key with all earlier keys of its map, so `unreadable` finds duplicates instead.
+    uniqueKeys: false,
   })
   const place = (offset: number): string => {
     const { line, col } = lines.linePos(offset)
     return `${file}:${Math.max(line, 1)}:${Math.max(col, 1)}`
   }
   let mistakes = syntaxMistakes(document, text)
-  if (decoded.legacy !== undefined) mistakes = undecoded(document, text, decoded.legacy, mistakes)
-  const zero = text.indexOf('\0')
-  if (zero >= 0)
-    mistakes = [
-      { offset: zero, message: 'the file contains a NUL byte here: it is damaged, or not saved as UTF-8' },
-    ]
-  if (mistakes.length === 0) mistakes = unreadable(document)
+  const targets: Targets = new Map()
+  if (mistakes.length === 0) mistakes = unreadable(document, targets)
   const original = new Map<Node, string>()
   if (mistakes.length === 0) mistakes = resolveScalars(document, variables, original)
   let value: unknown
@@ -90,10 +92,10 @@ export function yamlSource(
   const source: Source = {
     value,
     isFile: true,
-    locate: (path, atKey = false) => place(find(document, path, atKey).offset),
-    written: (path) => written(find(document, path, false).node, original),
+    locate: (path, atKey = false) => place(find(document, targets, path, atKey).offset),
+    written: (path) => written(find(document, targets, path, false).node, original),
   }
-  return { source, mistakes: mistakes.map((one) => `${place(one.offset)}: ${withoutSecret(one, text)}`) }
+  return { source, mistakes, explain: (one) => `${place(one.offset)}: ${withoutSecret(one, text)}` }
 }
 
 /** Returns a syntax error's message, or a generic message if the original would quote a secret from the file. */
@@ -104,39 +106,41 @@ function withoutSecret({ offset, message }: SyntaxMistake, text: string): string
   return 'this line has a syntax error, and is not shown because it contains a secret. Put the secret in single quotes or in an environment variable'
 }
 
-/** Reports characters that could not be decoded. Such characters are tolerated in comments, where they do no harm. */
-function undecoded(
-  document: Document.Parsed,
-  text: string,
-  legacy: string,
-  others: readonly SyntaxMistake[],
-): SyntaxMistake[] {
-  const message = `this character is not valid UTF-8. The file is probably in ${legacy}: save it as UTF-8`
-  const found: SyntaxMistake[] = []
-  visit(document, {
-    Scalar(_, { range }) {
-      const [start, end] = range ?? [0, 0]
-      const index = text.slice(start, end).indexOf(REPLACEMENT_CHARACTER)
-      if (index >= 0) found.push({ offset: start + index, message })
-    },
-  })
-  return found.length > 0 || others.length === 0
-    ? found
-    : [{ offset: text.indexOf(REPLACEMENT_CHARACTER), message }]
-}
-
 /**
  * Finds mistakes that keep syntactically valid YAML from being converted to a value, such as an alias without an
- * anchor.
+ * anchor. `targets` receives the node that each alias refers to.
  */
-function unreadable(document: Document.Parsed): SyntaxMistake[] {
+function unreadable(document: Document.Parsed, targets: Targets): SyntaxMistake[] {
   const found: SyntaxMistake[] = []
   const add = (node: unknown, message: string): void => {
     found.push({ offset: (node as Node | null)?.range?.[0] ?? 0, message })
   }
+  const anchors = new Map<string, Node>()
+  let count = 0
   visit(document, {
+    Node(_, node) {
+      const target = isAlias(node) ? anchors.get(node.source) : undefined
+      if (isAlias(node) && target !== undefined) targets.set(node, target)
+      else if (node.anchor !== undefined) anchors.set(node.anchor, node)
+      else return
+      if (++count === ALIASES_MAX + 1)
+        add(
+          node,
+          `the file has more than ${ALIASES_MAX} anchors and aliases; write some of the values in place`,
+        )
+    },
+  })
+  visit(document, {
+    Map(_, { items }) {
+      const keys = new Set<unknown>()
+      for (const pair of items) {
+        if (!isScalar(pair.key) || isMerge(pair)) continue
+        if (keys.has(pair.key.value)) add(pair.key, 'Map keys must be unique: remove one of them')
+        keys.add(pair.key.value)
+      }
+    },
     Alias(_, alias, parents) {
-      if (alias.resolve(document) !== undefined) return
+      if (targets.has(alias)) return
       const parent = parents.at(-1)
       const hint =
         isPair(parent) && isMerge(parent)
@@ -149,8 +153,8 @@ function unreadable(document: Document.Parsed): SyntaxMistake[] {
         add(pair.key, '__proto__ is not allowed as a name; choose another')
       if (
         isMerge(pair) &&
-        resolved(pair.value as Node | null, document) !== undefined &&
-        mergedMaps(pair, document).length === 0
+        resolved(pair.value as Node | null, targets) !== undefined &&
+        mergedMaps(pair, targets).length === 0
       )
         add(pair.key, '<< merges other maps: write <<: *name, where &name is the anchor of a map')
     },
@@ -202,17 +206,18 @@ function written(node: Node | undefined, original: ReadonlyMap<Node, string>): W
  */
 function find(
   document: Document.Parsed,
+  targets: Targets,
   path: OptionPath,
   atKey: boolean,
 ): { node: Node | undefined; offset: number } {
-  let node = resolved(document.contents, document)
+  let node = resolved(document.contents, targets)
   let offset = node?.range?.[0] ?? 0
   for (const [depth, step] of path.entries()) {
     if (isMap(node)) {
-      const pair = pairOf(node, step, document)
+      const pair = pairOf(node, step, targets)
       if (pair === undefined) return { node: undefined, offset }
       const keyOffset = (pair.key as Node).range?.[0] ?? offset
-      node = resolved(pair.value as Node | null, document)
+      node = resolved(pair.value as Node | null, targets)
       const last = depth === path.length - 1
       // Report the key's position for an empty value, which has no position of its own.
       const empty = node === undefined || (isScalar(node) && node.value === null)
@@ -221,7 +226,7 @@ function find(
       const item = node.items[step as number] as Node | undefined
       if (item === undefined) return { node: undefined, offset }
       offset = startOf(item, offset)
-      node = resolved(item, document)
+      node = resolved(item, targets)
     } else {
       return { node: undefined, offset }
     }
@@ -230,14 +235,14 @@ function find(
 }
 
 /** Finds the entry with `key` in the map itself, or otherwise in the maps that are merged into it. */
-function pairOf(map: YAMLMap, key: string | number, document: Document.Parsed): Pair | undefined {
+function pairOf(map: YAMLMap, key: string | number, targets: Targets): Pair | undefined {
   const own = map.items.find(
     (pair) => isScalar(pair.key) && !isMerge(pair) && String(pair.key.value) === String(key),
   )
   if (own !== undefined) return own
   for (const merge of map.items.filter(isMerge)) {
-    for (const merged of mergedMaps(merge, document)) {
-      const pair = pairOf(merged, key, document)
+    for (const merged of mergedMaps(merge, targets)) {
+      const pair = pairOf(merged, key, targets)
       if (pair !== undefined) return pair
     }
   }
@@ -249,9 +254,9 @@ function isMerge({ key }: Pair): boolean {
 }
 
 /** Returns the maps that a merge key (`<<`) refers to, or an empty list if its value does not consist of maps. */
-function mergedMaps(merge: Pair, document: Document.Parsed): YAMLMap[] {
-  const value = resolved(merge.value as Node | null, document)
-  const maps = isSeq(value) ? value.items.map((one) => resolved(one as Node, document)) : [value]
+function mergedMaps(merge: Pair, targets: Targets): YAMLMap[] {
+  const value = resolved(merge.value as Node | null, targets)
+  const maps = isSeq(value) ? value.items.map((one) => resolved(one as Node, targets)) : [value]
   return maps.every((one) => isMap(one)) ? maps : []
 }
 
@@ -259,6 +264,6 @@ function startOf(node: Node, otherwise: number): number {
   return node.range?.[0] ?? otherwise
 }
 
-function resolved(node: Node | null | undefined, document: Document.Parsed): Node | undefined {
-  return (isAlias(node) ? node.resolve(document) : node) ?? undefined
+function resolved(node: Node | null | undefined, targets: Targets): Node | undefined {
+  return (isAlias(node) ? targets.get(node) : node) ?? undefined
 }

@@ -30,36 +30,40 @@ const SPECIAL_STARTS: readonly (readonly [RegExp, string])[] = [
  * Matches a value inside YAML braces. The value ends at a closing bracket, or at a comma that is followed by a space.
  */
 const FLOW_VALUE = /^(?:\$\{[^}]*\}|\{\{.*?\}\}|\[[\da-f:.]*\]|[^,}\]]|,(?!\s))*/i
-/** The maximum number of parser errors per line that are examined for a cause. */
+/** The maximum numbers of parser errors that are examined for a cause, in the file and in one line. */
+const ERRORS_MAX = 1000
 const ERRORS_PER_LINE = 20
-const CONFLICT = /^(?:<{7}|={7}|>{7})(?: |$)/m
+/** Lines that are not YAML, each with an explanation. */
+const FOREIGN_LINES: readonly (readonly [RegExp, string])[] = [
+  [
+    /^(?:<{7}|={7}|>{7})(?: |$)/m,
+    'the file has an unresolved merge conflict here; resolve it and delete its markers',
+  ],
+  [
+    /^ *(?:```|~~~)/m,
+    'this line is a Markdown fence; delete the fences, and keep only the YAML between them',
+  ],
+]
+/** Matches a non-standard space that indents a line or separates its parts. YAML reads such a space as a letter. */
+const FALSE_SPACE = /(?<=^|[ :,-])[^\S \t\n]/m
 
 export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxMistake[] {
   const errors = [...document.errors, ...document.warnings].sort((a, b) => a.pos[0] - b.pos[0])
   if (errors.length === 0) return []
-  const conflict = text.search(CONFLICT)
-  if (conflict >= 0)
-    return [
-      {
-        offset: conflict,
-        message: 'the file has an unresolved merge conflict here; resolve it and delete its markers',
-      },
-    ]
+  const distant = distantCause(text)
+  if (distant !== undefined) return [distant]
   const found: SyntaxMistake[] = []
   const messages = new Set<string>()
   const add = (mistake: SyntaxMistake): void => {
     if (!messages.has(mistake.message)) found.push(mistake)
     messages.add(mistake.message)
   }
-  for (const error of errors.filter(({ code }) => code === 'DUPLICATE_KEY'))
-    found.push({ offset: error.pos[0], message: `${error.message}: remove one of them` })
-  const others = errors.filter(({ code }) => code !== 'DUPLICATE_KEY')
   const quotes = longQuotes(document, text)
   const end = text.trimEnd().length
   // Group the errors by line, and keep only the first few per line, because a damaged file can have an error at every
   // character.
   const lines = new Map<number, { readonly line: Line; readonly here: YAMLError[] }>()
-  for (const error of others) {
+  for (const error of errors.slice(0, ERRORS_MAX)) {
     const line = lineAt(text, Math.min(error.pos[0], end))
     const here = lines.get(line.start)?.here ?? []
     if (here.length < ERRORS_PER_LINE) here.push(error)
@@ -72,6 +76,17 @@ export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxM
       add({ offset: here[0]?.pos[0] ?? line.start, message: here[0]?.message ?? '' })
   }
   return found.sort((a, b) => a.offset - b.offset)
+}
+
+/** Finds a cause for which the parser reports errors in other lines. */
+function distantCause(text: string): SyntaxMistake | undefined {
+  for (const [line, message] of FOREIGN_LINES) {
+    const offset = text.search(line)
+    if (offset >= 0) return { offset, message }
+  }
+  const offset = text.split('\n').map(unquoted).join('\n').search(FALSE_SPACE)
+  const space = misleadingCharacter(text.charAt(offset))
+  return space && { offset, message: `the line contains ${space.what}` }
 }
 
 /**
@@ -88,7 +103,8 @@ function lineAt(text: string, at: number): Line {
 function causeOf({ code, message, pos }: YAMLError, line: Line): SyntaxMistake | undefined {
   const column = Math.min(pos[0] - line.start, line.text.length)
   const at = (start: number, text: string): SyntaxMistake => ({ offset: line.start + start, message: text })
-  if (code === 'TAB_AS_INDENT')
+  const isAboutIndent = code === 'BAD_INDENT' || code === 'BLOCK_AS_IMPLICIT_KEY'
+  if (code === 'TAB_AS_INDENT' || (isAboutIndent && /^ *\t/.test(line.text)))
     return at(line.text.indexOf('\t'), 'YAML must be indented with spaces: replace each tab with two spaces')
   const misleading = misleadingCharacter(unquoted(line.text))
   if (misleading !== undefined) return at(misleading.index, `the line contains ${misleading.what}`)

@@ -32,7 +32,7 @@ export function lacksTls(text: string): boolean {
 
 /** Returns the configuration with a `tls` section added. The original formatting may be lost. */
 export function configuredWithTls(text: string, mode: Mode): string {
-  const document = parseDocument(text)
+  const document = parseDocument(text, { uniqueKeys: false })
   document.set('tls', parseDocument(TLS_SECTIONS[mode].text).getIn(['tls']))
   return document.toString()
 }
@@ -51,7 +51,8 @@ export function withTlsSection(text: string, mode: Mode): string | undefined {
 }
 
 function mapIn(text: string): Readonly<Record<string, unknown>> | undefined {
-  const document = parseDocument(text, { merge: true })
+  // Duplicate keys are left to source.ts, which finds them in linear time.
+  const document = parseDocument(text, { merge: true, uniqueKeys: false })
   if (document.errors.length > 0 || !isMap(document.contents)) return undefined
   return document.toJS() as Readonly<Record<string, unknown>>
 }

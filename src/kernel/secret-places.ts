@@ -45,11 +45,3 @@ export function unreadable(path: string, cause: unknown): string {
   }
   return `${shownPath(path)} can't be read: ${known[code] ?? code}`
 }
-
-/** Decodes a file that holds a secret, as UTF-8 or as the UTF-16 that PowerShell writes. */
-export function textOfFile(bytes: Uint8Array): string {
-  const [a, b, c, d] = bytes
-  const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0 && d === 0)
-  const isBig = (a === 0xfe && b === 0xff) || (a === 0 && b !== 0 && c === 0)
-  return new TextDecoder(isLittle ? 'utf-16le' : isBig ? 'utf-16be' : 'utf-8').decode(bytes)
-}

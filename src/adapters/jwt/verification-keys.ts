@@ -7,7 +7,8 @@ import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } fro
 import { readFile } from 'node:fs/promises'
 import type { JWK } from 'jose'
 import { CacheError } from '../../kernel/errors.ts'
-import { shownPath, textOfFile, unreadable } from '../../kernel/secret-places.ts'
+import { shownPath, unreadable } from '../../kernel/secret-places.ts'
+import { checkedTextOfFile } from '../../kernel/text/file-text.ts'
 import type { TokenKeys } from '../../security/signed-tokens.ts'
 import { type PemBlock, pemBlocks } from '../tls/pem.ts'
 
@@ -19,9 +20,10 @@ const CURVES: readonly unknown[] = ['prime256v1', 'secp384r1', 'secp521r1']
 export async function readKeys(source: Exclude<TokenKeys, { type: 'jwksUrl' }>): Promise<JWK[]> {
   if (source.type === 'secret') return [sharedKey(source.secret)]
   const { type, path } = source
-  const text = await readFile(path).then(textOfFile, (cause: unknown) => {
+  const content = await readFile(path).catch((cause: unknown) => {
     throw new CacheError('CONFIGURATION', `auth.jwt: ${unreadable(path, cause)}`)
   })
+  const text = checkedTextOfFile(content, shownPath(path))
   switch (type) {
     case 'secretFile': {
       const bytes = Buffer.byteLength(text.trimEnd())

@@ -3,7 +3,8 @@
 import { access, readFile } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { CacheError } from '../../kernel/errors.ts'
-import { shownVariable, textOfFile, unreadable } from '../../kernel/secret-places.ts'
+import { shownPath, shownVariable, unreadable } from '../../kernel/secret-places.ts'
+import { checkedTextOfFile } from '../../kernel/text/file-text.ts'
 import type { GivenKeys, KeyProvider } from '../../security/encryption-keys.ts'
 import type { KeyPlace } from '../../security/key-places.ts'
 
@@ -13,11 +14,10 @@ export function keysFrom(place: KeyPlace): KeyProvider {
 }
 
 async function keysOfFile(file: string): Promise<string> {
-  try {
-    return textOfFile(await readFile(file))
-  } catch (cause) {
+  const bytes = await readFile(file).catch((cause: unknown) => {
     throw new CacheError('CONFIGURATION', `the encryption keys in ${unreadable(file, cause)}`)
-  }
+  })
+  return checkedTextOfFile(bytes, shownPath(file))
 }
 
 async function keysOfModule(path: string): Promise<GivenKeys> {

@@ -5,7 +5,8 @@
 
 import { readFile } from 'node:fs/promises'
 import { CacheError } from '../../kernel/errors.ts'
-import { textOfFile, unreadable } from '../../kernel/secret-places.ts'
+import { unreadable } from '../../kernel/secret-places.ts'
+import { checkedTextOfFile } from '../../kernel/text/file-text.ts'
 
 /**
  * Returns the token in RINGCACHE_TOKEN, or a function that reads the token from the file named in RINGCACHE_TOKEN_FILE.
@@ -26,5 +27,5 @@ async function tokenIn(path: string): Promise<string> {
       `RINGCACHE_TOKEN_FILE: ${unreadable(path, cause)}. To pass the token itself, use RINGCACHE_TOKEN`,
     )
   })
-  return textOfFile(bytes).trim()
+  return checkedTextOfFile(bytes, 'RINGCACHE_TOKEN_FILE').trim()
 }

@@ -1,5 +1,6 @@
 /** Splits chunks of bytes into lines of bounded length. */
 
+import { HAS_NUL } from '../../kernel/text/file-text.ts'
 import { toUtf8 } from './text-encoding.ts'
 
 /** The maximum length of a line. The longest line that an export can produce is 30 MiB. */
@@ -81,16 +82,13 @@ class LineBuffer {
   }
 
   #decode(bytes: Uint8Array = new Uint8Array()): TextLine | undefined {
-    if (bytes.includes(0))
-      return this.#problem(
-        'the line contains NUL bytes, which suggests UTF-16: convert all parts to UTF-8 before you join them',
-      )
+    if (bytes.includes(0)) return this.#problem(`the line ${HAS_NUL}`)
     let text: string
     try {
       text = this.#decoder.decode(bytes).replace(BYTE_ORDER_MARKS, '')
     } catch {
       return this.#problem(
-        'the line is not UTF-8; if the file uses a Windows code page, convert it with `iconv -f WINDOWS-1252 -t UTF-8`',
+        'the line is not valid UTF-8; if the file uses a Windows code page, convert it with `iconv -f WINDOWS-1252 -t UTF-8`',
       )
     }
     return text.trim() === '' ? undefined : { number: this.#number, text, problem: '' }

@@ -1,13 +1,13 @@
 /**
- * Converts files to UTF-8 as they are read. PowerShell and some editors write UTF-16, with or without a byte order
- * mark. Without the mark, UTF-16 is recognized by the zero bytes in its leading ASCII characters. A compressed file is
+ * Converts a file to UTF-8 as it is read, if its byte-order mark declares UTF-16. A compressed file or a Redis dump is
  * refused with an error that names its format.
  */
 
 import { TextDecoder } from 'node:util'
 import { serializationError } from '../../kernel/errors.ts'
+import { encodingOf } from '../../kernel/text/file-text.ts'
 
-const DETECT_BYTES = 4
+const SIGNATURE_BYTES = 5
 
 const COMPRESSED: readonly (readonly [name: string, command: string, start: readonly number[]])[] = [
   ['gzip', 'gunzip -c', [0x1f, 0x8b]],
@@ -28,7 +28,7 @@ export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string)
     let bytes = chunk
     if (start !== undefined) {
       start = bytes = Buffer.concat([start, chunk])
-      if (start.length < DETECT_BYTES) continue
+      if (start.length < SIGNATURE_BYTES) continue
       decoder = decoderOf(start, source)
       start = undefined
     }
@@ -38,7 +38,7 @@ export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string)
   if (decoder !== undefined) yield decoded(decoder, undefined, source)
 }
 
-/** Detects the encoding from the first bytes. Returns a UTF-16 decoder, or undefined for UTF-8. */
+/** Returns the UTF-16 decoder for a file that begins with `bytes`, or undefined for UTF-8. */
 function decoderOf(bytes: Uint8Array, source: string): TextDecoder | undefined {
   for (const [name, command, start] of COMPRESSED) {
     if (start.every((byte, i) => bytes[i] === byte))
@@ -46,15 +46,12 @@ function decoderOf(bytes: Uint8Array, source: string): TextDecoder | undefined {
         `${source} is compressed (${name}): pipe the output of \`${command} FILE\` to stdin`,
       )
   }
-  const [a, b, c, d] = bytes
-  if ((a === 0xff && b === 0xfe && c === 0 && d === 0) || (a === 0 && b === 0))
+  if (Buffer.from('REDIS').every((byte, i) => bytes[i] === byte))
     throw serializationError(
-      `${source} is not UTF-8; if it is UTF-32, convert it with \`iconv -f UTF-32 -t UTF-8 FILE\``,
+      `${source} is a Redis dump (RDB), but an import reads JSON lines: read the keys from a Redis server, and write them in the format of docs/reference/export.md`,
     )
-  const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0 && d === 0)
-  const isBig = (a === 0xfe && b === 0xff) || (a === 0 && b !== 0 && c === 0)
-  if (!isLittle && !isBig) return undefined
-  return new TextDecoder(isLittle ? 'utf-16le' : 'utf-16be', { fatal: true, ignoreBOM: true })
+  const encoding = encodingOf(bytes)
+  return encoding === 'utf-8' ? undefined : new TextDecoder(encoding, { fatal: true })
 }
 
 /** @param bytes the next chunk, or undefined at the end of the input */

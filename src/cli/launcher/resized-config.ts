@@ -6,9 +6,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import type { ClusterConfig } from '../../config/cluster-config.ts'
-import { decodeText } from '../../config/encoding.ts'
 import { withNodes } from '../../config/node-list.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { textOfFile } from '../../kernel/text/file-text.ts'
 import type { Home } from './node-process.ts'
 
 /**
@@ -37,7 +37,7 @@ export function writeResized(file: string, config: ClusterConfig, home: Home, co
       dataDir: join(home.base, 'data', `${count}-nodes`, `${id}`),
     }
   })
-  const text = withNodes(decodeText(readFileSync(file)).text, nodes, config.tls)
+  const text = withNodes(textOfFile(readFileSync(file)), nodes, config.tls)
   const resized = join(home.folder, `${count}-nodes.yaml`)
   mkdirSync(home.folder, { recursive: true })
   writeFileSync(resized, `# Derived from ${basename(file)} for ${count} nodes.\n${text}`)

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
-import { textOfFile } from '../../kernel/secret-places.ts'
+import { textOfFile } from '../../kernel/text/file-text.ts'
 
 /** Paths of files in PEM, or their contents. Files are read again when they change. */
 export interface TlsOptions {

@@ -5,7 +5,8 @@
 
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
+import { Pair } from 'yaml'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
 import { loadClusterConfig, parseClusterConfig, resolveClusterConfig } from '../../../src/config/load.ts'
 import { folderForTest } from '../../support/runner/temporary-folder.ts'
@@ -47,28 +48,95 @@ describe('a file saved by a text editor', () => {
     ['UTF-8', Buffer.from(text)],
     ['UTF-8 with a byte-order mark', Buffer.from(`\ufeff${text}`)],
     ['UTF-16, little endian', Buffer.from(`\ufeff${text}`, 'utf16le')],
-    ['UTF-16, little endian, without a byte-order mark', Buffer.from(text, 'utf16le')],
     ['UTF-16, big endian', Buffer.from(`\ufeff${text}`, 'utf16le').swap16()],
-    ['UTF-16, big endian, without a byte-order mark', Buffer.from(text, 'utf16le').swap16()],
     ['Windows line endings (CRLF)', Buffer.from(text.replaceAll('\n', '\r\n'))],
     ['classic Mac line endings (CR)', Buffer.from(text.replaceAll('\n', '\r'))],
-    ['Windows-1252 in a comment', Buffer.from(text.replace('€', ''), 'latin1')],
   ])('gives the same configuration regardless of its encoding: %s', async (_, bytes) => {
     expect(await load(bytes)).toEqual(await load(Buffer.from(text)))
   })
 
   it.each([
-    ['Windows-1252', Buffer.from(`${NODES}name: Größe`, 'latin1'), 'Windows-1252 ("ANSI")'],
-    [
-      'DOS',
-      Buffer.concat([Buffer.from(`${NODES}name: Gr`), Buffer.from([0x94, 0xe1]), Buffer.from('e')]),
-      'code page 850 or 437 (DOS)',
-    ],
-  ])('invalid UTF-8 causes an error that names the likely encoding: %s', async (_, bytes, encoding) => {
-    await expect(load(bytes)).rejects.toThrow(
-      `c.yaml:4:9: this character is not valid UTF-8. The file is probably in ${encoding}: save it as UTF-8`,
-    )
+    ['Windows-1252', Buffer.from(`${NODES}# Größe`, 'latin1'), 'line 4 of c.yaml is not valid UTF-8'],
+    ['UTF-16 without a byte-order mark', Buffer.from(text, 'utf16le'), 'line 1 of c.yaml contains NUL bytes'],
+  ])('is refused with its line if it is in %s', async (_, bytes, said) => {
+    await expect(load(bytes)).rejects.toThrow(said)
   })
+})
+
+it('a word from a fixed list may be written in any letter case', () => {
+  const text = (write: (word: string) => string): string => `${NODES}tls: { clients: ${write('required')} }
+insecure: '${write('false')}'
+replication: { durability: ${write('quorum')} }
+regions: { r: { policy: ${write('w-tinylfu')}, ttl: ${write('never')}, size: ${write('none')} } }
+alerts: { rules: { cold: { metric: ${write('hitRatio')}, threshold: 0.1 } } }
+access: [{ roles: [app], pattern: '*', permissions: [${write('read')}] }]`
+  expect(parse(text((word) => word.toUpperCase()))).toEqual(parse(text((word) => word)))
+})
+
+describe('a character that was pasted into a valid file', () => {
+  const text = `nodes:
+  - id: a
+    address: '127.0.0.1:7401'
+  - { id: b, address: '127.0.0.1:7402' }
+memory:
+  limit: 1gb # for each node
+regions:
+  sessions:
+    size: 64mb
+    ttl: 30m
+  pages: { ttl: 1h }`
+
+  it.each([
+    ['no-break space', '\u00a0'],
+    ['tab', '\t'],
+  ])('is harmless or is named by the error, wherever a %s replaces spaces', (name, character) => {
+    const expected = parse(text)
+    for (const { 0: spaces, index } of [...text.matchAll(/ /g), ...text.matchAll(/ {2,}/g)]) {
+      const changed = text.slice(0, index) + character + text.slice(index + spaces.length)
+      let config: ClusterConfig
+      try {
+        config = parse(changed)
+      } catch (error) {
+        expect.soft((error as Error).message, changed).toMatch(new RegExp(`\\b${name}\\b`))
+        continue
+      }
+      expect(config).toEqual(expected)
+    }
+  })
+
+  it.each([
+    [`\`\`\`yaml\n${text}\n\`\`\`\n`, 1],
+    [`${text}\n\`\`\`\n`, 12],
+    [`~~~\n${text}\n~~~\n`, 1],
+  ])('is named if it is the fence of a Markdown code block: case %#', (changed, line) => {
+    expect(() => parse(changed)).toThrow(new RegExp(`^c.yaml:${line}:1: this line is a Markdown fence.*$`))
+  })
+})
+
+it.each<[string, (i: number) => string]>([
+  ['at most 1000', (i) => `r${i}: {}`],
+  ['is not an option', (i) => `r${i}: { tll: 1m }`],
+  ['at most 1000', (i) => `r${i}: { <<: *shared }`],
+  ['must be unique', (i) => `r${i >> 1}: {}`],
+])('the work of refusing a long file is linear in its length: %s, case %#', (said, region) => {
+  // Count how often the key of a map entry is read, by the YAML library and by our code.
+  let reads = 0
+  Object.defineProperty(Pair.prototype, 'key', {
+    configurable: true,
+    get() {
+      reads++
+      return this.countedKey
+    },
+    set(key) {
+      this.countedKey = key
+    },
+  })
+  onTestFinished(() => void Reflect.deleteProperty(Pair.prototype, 'key'))
+  const count = 1200
+  const regions = Array.from({ length: count }, (_, i) => `  ${region(i)}\n`).join('')
+  expect(() => parse(`${NODES}x-shared: &shared { ttl: 1m }\nregions:\n${regions}`)).toThrow(said)
+  expect(reads).toBeGreaterThan(count)
+  expect(reads).toBeLessThan(100 * count)
 })
 
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: the placeholders are variables in cluster.yaml

@@ -17,6 +17,7 @@ import {
 import { certificatesOf, type TlsConfig } from '../../../config/tls.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { isPemInPlace } from '../../../kernel/secret-places.ts'
+import { textOfFile } from '../../../kernel/text/file-text.ts'
 import { shownText } from '../../terminal/shown-text.ts'
 
 export interface Issued {
@@ -150,7 +151,7 @@ async function writeAtomically(file: string, text: string, mode: number): Promis
 
 async function readText(file: string): Promise<string> {
   try {
-    return await readFile(file, 'utf8')
+    return textOfFile(await readFile(file))
   } catch (cause) {
     throw configuration(`${shownText(file)} cannot be read: ${(cause as Error).message}`)
   }

@@ -1,8 +1,8 @@
 /** Loads a cluster's configuration with its `tls` section, and can add that section to a file that lacks it. */
 
-import { readFile, writeFile } from 'node:fs/promises'
+import { appendFile } from 'node:fs/promises'
 import type { ClusterConfig } from '../../../config/cluster-config.ts'
-import { loadClusterConfig, parseClusterConfigAt } from '../../../config/load.ts'
+import { loadClusterConfig, parseClusterConfigAt, readBytes } from '../../../config/load.ts'
 import type { TlsConfig } from '../../../config/tls.ts'
 import {
   configuredWithTls,
@@ -12,6 +12,7 @@ import {
   withTlsSection,
 } from '../../../config/tls-section.ts'
 import { CacheError } from '../../../kernel/errors.ts'
+import { checkedTextOfFile, encodingOf } from '../../../kernel/text/file-text.ts'
 
 export interface SecureConfig {
   readonly config: ClusterConfig & { readonly tls: TlsConfig }
@@ -26,9 +27,9 @@ export interface SecureConfig {
 
 /** @throws CacheError CONFIGURATION when the file cannot be read, or naming each mistake in it */
 export async function secureConfig(path: string, mode: Mode = 'required'): Promise<SecureConfig> {
-  const bytes = await readFile(path).catch(() => undefined)
-  const text = bytes?.toString() ?? ''
-  if (bytes === undefined || !lacksTls(text)) {
+  const bytes = await readBytes(path)
+  const text = checkedTextOfFile(bytes, path)
+  if (!lacksTls(text)) {
     const { tls, ...config } = await loadClusterConfig(path)
     if (tls === undefined) throw new CacheError('CONFIGURATION', `${path} has no \`tls\` section`)
     return { config: { ...config, tls } }
@@ -41,10 +42,10 @@ export async function secureConfig(path: string, mode: Mode = 'required'): Promi
     section: TLS_SECTIONS[mode].text,
     addSection: async () => {
       // Edit the file only if it is UTF-8. A file in another encoding is left unchanged.
-      const changed = bytes.equals(Buffer.from(text)) ? withTlsSection(text, mode) : undefined
+      const changed = encodingOf(bytes) === 'utf-8' ? withTlsSection(text, mode) : undefined
       if (changed === undefined) return false
       try {
-        await writeFile(path, changed)
+        await appendFile(path, changed.slice(text.length))
         return true
       } catch {
         return false

@@ -6,6 +6,7 @@
 import { buffer } from 'node:stream/consumers'
 import { parseExactJson } from '../../../admin/export/exact-json.ts'
 import { CacheError } from '../../../kernel/errors.ts'
+import { encodingOf } from '../../../kernel/text/file-text.ts'
 
 /** The help text for an argument that `readValue` parses. */
 export const VALUE_HELP = `JSON, such as 12, '"Ada"' or '{"name":"Ada"}'; - reads from stdin`
@@ -33,7 +34,7 @@ function parseValue(text: string): unknown {
 async function readStdin(): Promise<string> {
   const bytes = await buffer(process.stdin)
   try {
-    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
+    return new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes)
   } catch (cause) {
     throw new CacheError('INVALID_ARGUMENT', 'stdin is not UTF-8', { cause })
   }

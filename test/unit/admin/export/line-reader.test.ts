@@ -59,7 +59,7 @@ describe('readLines', () => {
     const shown = lines.map(({ number, text, problem }) => [number, text ?? problem.replace(/[;:,] .*/, '')])
     expect(shown).toEqual([
       [1, 'abc'],
-      [2, 'the line is not UTF-8'],
+      [2, 'the line is not valid UTF-8'],
       [3, 'the line contains NUL bytes'],
       [4, 'the line exceeds the limit of 33554432 bytes'],
       [5, 'b'],
@@ -81,13 +81,11 @@ describe('readLines', () => {
 
 describe('the encoding of an import file', () => {
   const text = '{"key":"grüße \u{1f600}"}\n{"key":"b"}\n'
-  const little = Buffer.from(text, 'utf16le')
+  const little = Buffer.from(`\ufeff${text}`, 'utf16le')
   const big = Buffer.from(little).swap16()
   const files: readonly (readonly [string, Uint8Array])[] = [
-    ['UTF-16 little-endian', little],
-    ['UTF-16 big-endian', big],
-    ['UTF-16 little-endian with a byte-order mark', Buffer.concat([Buffer.from([0xff, 0xfe]), little])],
-    ['UTF-16 big-endian with a byte-order mark', Buffer.concat([Buffer.from([0xfe, 0xff]), big])],
+    ['UTF-16 little-endian with a byte-order mark', little],
+    ['UTF-16 big-endian with a byte-order mark', big],
     ['UTF-8 with a byte-order mark', Buffer.from(`\ufeff${text}`)],
   ]
   for (const [name, bytes] of files) {
@@ -101,9 +99,14 @@ describe('the encoding of an import file', () => {
     })
   }
 
+  it('a file in UTF-16 without a byte-order mark is not guessed, and its lines are reported', async () => {
+    const [first] = await linesOf([little.subarray(2)])
+    expect(first).toMatchObject({ text: undefined, problem: expect.stringContaining('byte-order mark') })
+  })
+
   const refused: readonly (readonly [string, Uint8Array])[] = [
     ['dump.jsonl is compressed (gzip): pipe the output of `gunzip -c FILE`', gzipSync('{"key":"a"}')],
-    ['dump.jsonl is not UTF-8; if it is UTF-32', Buffer.from([0xff, 0xfe, 0, 0, 0x7b, 0, 0, 0])],
+    ['dump.jsonl is a Redis dump (RDB)', Buffer.from('REDIS0011\xfa\x00\n', 'latin1')],
     ['dump.jsonl begins in UTF-16 but continues in another', Buffer.concat([little, Buffer.from('{}\n')])],
   ]
   for (const [message, bytes] of refused) {
