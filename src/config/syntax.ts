@@ -44,6 +44,7 @@ const FOREIGN_LINES: readonly (readonly [RegExp, string])[] = [
     'this line is a Markdown fence; delete the fences, and keep only the YAML between them',
   ],
 ]
+const INDENTING_TAB = /^[ -]*\t[ \t]*\S/m
 /** Matches a non-standard space that indents a line or separates its parts. YAML reads such a space as a letter. */
 const FALSE_SPACE = /(?<=^|[ :,-])[^\S \t\n]/m
 
@@ -84,7 +85,12 @@ function distantCause(text: string): SyntaxMistake | undefined {
     const offset = text.search(line)
     if (offset >= 0) return { offset, message }
   }
-  const offset = text.split('\n').map(unquoted).join('\n').search(FALSE_SPACE)
+  const bare = text.split('\n').map(unquoted).join('\n')
+  // Tabs may indent JSON, and lines that have only a comment.
+  const tab = /^\s*\{/.test(bare) ? -1 : bare.search(INDENTING_TAB)
+  if (tab >= 0)
+    return { offset: tab, message: 'YAML must be indented with spaces: replace each tab with two spaces' }
+  const offset = bare.search(FALSE_SPACE)
   const space = misleadingCharacter(text.charAt(offset))
   return space && { offset, message: `the line contains ${space.what}` }
 }
@@ -103,9 +109,6 @@ function lineAt(text: string, at: number): Line {
 function causeOf({ code, message, pos }: YAMLError, line: Line): SyntaxMistake | undefined {
   const column = Math.min(pos[0] - line.start, line.text.length)
   const at = (start: number, text: string): SyntaxMistake => ({ offset: line.start + start, message: text })
-  const isAboutIndent = code === 'BAD_INDENT' || code === 'BLOCK_AS_IMPLICIT_KEY'
-  if (code === 'TAB_AS_INDENT' || (isAboutIndent && /^ *\t/.test(line.text)))
-    return at(line.text.indexOf('\t'), 'YAML must be indented with spaces: replace each tab with two spaces')
   const misleading = misleadingCharacter(unquoted(line.text))
   if (misleading !== undefined) return at(misleading.index, `the line contains ${misleading.what}`)
   const value = valueAt(line.text, column)

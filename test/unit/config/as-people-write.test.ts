@@ -215,6 +215,11 @@ describe('a common YAML pitfall', () => {
       'It contains a no-break space (U+00A0): write an ordinary space',
     ],
     ['a tab', 'regions:\n\tsessions: { ttl: 5m }', '5:1: YAML must be indented with spaces'],
+    [
+      'a tab before the first entry of a list',
+      'x-more:\n\t- id: c\n    zone: z\n  - id: d',
+      '5:1: YAML must be indented with spaces',
+    ],
     ['typographic quotes', 'name: “x”', 'a typographic quote'],
     [
       'an unknown eviction policy',
