@@ -10,10 +10,10 @@ COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY src ./src
-COPY scripts/build-chunks.mjs scripts/build-constants.mjs scripts/build-lib.mjs scripts/build-output.mjs scripts/image-packages.mjs ./scripts/
+COPY scripts/build-chunks.ts scripts/build-constants.ts scripts/build-lib.ts scripts/build-output.ts scripts/image-packages.ts scripts/manifest.ts ./scripts/
 # `npm run check` checks the types.
-RUN npx tsc -p tsconfig.build.json --noCheck && node scripts/build-lib.mjs
-RUN node scripts/image-packages.mjs
+RUN npx tsc -p tsconfig.build.json --noCheck && node scripts/build-lib.ts
+RUN node scripts/image-packages.ts
 RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 
 FROM node:26-bookworm-slim

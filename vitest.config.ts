@@ -50,7 +50,9 @@ const TEST_MS_MAX = isFull ? 1_200_000 : 600_000
 /** Tests that only compute keep all cores busy. Fewer collections, without helper threads, save an eighth of their time. */
 const THRIFTY_GC = ['--single-threaded-gc', '--min-semi-space-size=32', '--max-semi-space-size=32']
 
-const SETUP = ['property-seed', 'byte-equality', 'event-loop-delay', 'coverage']
+const SETUP = ['property-seed', 'byte-equality', 'event-loop-delay', 'worker-stop']
+
+const CLIENT_PACKAGE_HOOKS = new URL('test/support/runner/client-package-hooks.ts', import.meta.url).href
 
 function filesOf(kind: string): { include: string[]; exclude: string[] } {
   const listed = (files: readonly string[]): string[] =>
@@ -85,8 +87,7 @@ const config: ViteUserConfig = defineConfig({
           // Several tests provoke these warnings, which would interrupt the summary.
           ...(selection === 'fast' ? ['--disable-warning=CacheWarning'] : []),
           ...(groupOrder === 0 ? THRIFTY_GC : []),
-          '--import',
-          new URL('test/support/runner/typescript.mjs', import.meta.url).href,
+          ...(process.env['RINGCACHE_CLIENT_PACKAGE'] ? ['--import', CLIENT_PACKAGE_HOOKS] : []),
         ],
         experimental: { viteModuleRunner: false, nodeLoader: false },
         testTimeout: TEST_MS_MAX,

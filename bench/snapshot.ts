@@ -96,7 +96,7 @@ export async function run(args: readonly string[]): Promise<number> {
   const engine = data.newEngine()
   for (let i = 0; i < data.entries; i++) data.put(engine, i)
   const folder = mkdtempSync(join(given.text('folder') ?? tmpdir(), 'ringcache-bench-'))
-  const control = fork(CONTROL_PROCESS, { execArgv: ['--import', 'tsx'] })
+  const control = fork(CONTROL_PROCESS, { execArgv: [] })
   try {
     await controlPauses(control)
     const rows = await measure(data, engine, folder, control)

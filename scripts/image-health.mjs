@@ -4,7 +4,7 @@
  * bring its cluster back.
  *
  * The proxy's address is read from the proxy's command line, since a container may have no writable place to store the
- * address.
+ * address. The script is JavaScript, because loading the type stripper would cost memory at each check.
  */
 
 import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'

@@ -2,13 +2,13 @@
 # Installs a release of Node.js from the npm registry into .ringcache/node, and prints the folder of the executable. Add
 # that folder to the PATH to run the tests on this release. The installation is skipped if the release is already there.
 #
-#     PATH="$(scripts/install-node.sh 24):$PATH" npm test
+#     PATH="$(scripts/install-node.sh 26):$PATH" npm test
 #
 # The exit code is 0 if the release is installed. The exit code is 1 if the installation failed, and the message then
 # says what to do.
 set -euo pipefail
 
-release=${1:?usage: scripts/install-node.sh RELEASE, such as 24 or 20.19.0}
+release=${1:?usage: scripts/install-node.sh RELEASE, such as 26 or 26.15.1}
 folder="$(cd "$(dirname "$0")/.." && pwd)/.ringcache/node/$release"
 
 case "$(uname -s)-$(uname -m)" in

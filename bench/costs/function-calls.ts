@@ -1,9 +1,10 @@
 /** Loads a build of ringcache, and counts the calls of its functions with V8's precise coverage. */
 
 import { Session } from 'node:inspector/promises'
-import module from 'node:module'
+import { registerHooks } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { resolveCopy } from './module-copies.ts'
 
 export type Testing = typeof import('../../src/testing/index.ts')
 
@@ -25,10 +26,7 @@ export async function loadCounted(build: string): Promise<CountedBuild> {
   await session.post('Profiler.enable')
   // Without `detailed`, V8 switches its optimizer off. Optimized code would leave some calls out.
   await session.post('Profiler.startPreciseCoverage', { callCount: true })
-  const hooks = new URL('module-copies.mjs', import.meta.url)
-  // Node.js 26 deprecates `register`, and Node.js 20 and its types lack `registerHooks`.
-  if (Number.parseInt(process.versions.node, 10) < 26) module.register(hooks)
-  else Reflect.get(module, 'registerHooks')(await import(hooks.href))
+  registerHooks({ resolve: resolveCopy })
   const testing = await import(`${pathToFileURL(join(build, 'dist/testing/index.js')).href}?copy=simulator`)
   return {
     testing,

@@ -23,9 +23,7 @@ const CALLGRIND = [
 /** The first two flags give names to compiled functions and to V8's builtins. */
 const NODE = ['--perf-basic-prof', '--no-short-builtin-calls', '--hash-seed=1', '--min-semi-space-size=16']
 /** With V8's own thresholds, some functions would need a warm-up of many minutes to reach their final code. */
-const OPTIMIZE_SOON = process.version.startsWith('v20.')
-  ? '--interrupt-budget=16000'
-  : '--invocation-count-for-turbofan=1000'
+const OPTIMIZE_SOON = '--invocation-count-for-turbofan=1000'
 const SLOW_CLOCK = `--import=${new URL('./slow-clock.mjs', import.meta.url)}`
 
 export class CountedProcess implements AsyncDisposable {

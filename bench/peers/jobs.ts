@@ -4,8 +4,7 @@
  */
 
 import { fork } from 'node:child_process'
-import { createRequire } from 'node:module'
-import { fileURLToPath, pathToFileURL } from 'node:url'
+import { fileURLToPath } from 'node:url'
 import type { LargeDirection, LargeOptions, SmallLatencies } from './large.ts'
 import type { Measurement, MeasureOptions } from './measure.ts'
 import type { PeerName, WorkloadName } from './peer.ts'
@@ -75,7 +74,6 @@ export interface JobResults {
 export type Answer = { readonly result: unknown } | { readonly error: string }
 
 const driver = fileURLToPath(new URL('./driver.ts', import.meta.url))
-const tsx = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export interface JobOptions {
   readonly timeoutMs: number
@@ -88,7 +86,7 @@ export interface JobOptions {
  * @throws Error with the driver's message if the job fails
  */
 export function runJob<J extends Job>(job: J, options: JobOptions): Promise<JobResults[J['kind']]> {
-  const child = fork(driver, [], { execArgv: ['--import', tsx] })
+  const child = fork(driver, [], { execArgv: [] })
   return new Promise((resolve, reject) => {
     let answer: Answer = { error: 'the driver ended without an answer' }
     const timer = setTimeout(() => {

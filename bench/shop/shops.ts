@@ -1,8 +1,6 @@
 /** Runs the two processes of the shop on a new database. */
 
-import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { SqliteDatabase } from '../../examples/shop/sqlite-database.ts'
 import { accepts } from '../../test/harness/processes.ts'
 import { THIS_BUILD } from '../peers/build.ts'
@@ -15,12 +13,6 @@ export interface Counts {
   /** The number of pages that were rendered because of a cache miss. */
   readonly renders: number
 }
-
-/**
- * The URL of the tsx loader. It is absolute because the shop processes run outside the checkout. There, tsx does not
- * apply tsconfig.json, so the shop imports the built package from dist, as a user's application would.
- */
-const TSX = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export class Shops implements AsyncDisposable {
   readonly ports: readonly number[]
@@ -46,7 +38,7 @@ export class Shops implements AsyncDisposable {
     const file = join(folder, `${subject}.db`)
     new SqliteDatabase(file, products).close()
     for (const port of this.ports) {
-      const args = ['--import', TSX, this.#program, subject, port, file, ...serverPorts].map(String)
+      const args = [this.#program, subject, port, file, ...serverPorts].map(String)
       const shop = new ServerProcess(process.execPath, () => args, { NODE_ENV: 'production' })
       this.#processes.push(shop)
       await shop.waitFor('listening', () => accepts(port))

@@ -2,8 +2,8 @@
  * Runs the API. Without arguments, the cache runs in this process. With the addresses of a cluster, such as the cluster
  * of `npm start`, any number of these processes share the cache:
  *
- *     npx tsx examples/catalogue/main.ts
- *     PORT=8080 npx tsx examples/catalogue/main.ts 127.0.0.1:7401 127.0.0.1:7402
+ *     node examples/catalogue/main.ts
+ *     PORT=8080 node examples/catalogue/main.ts 127.0.0.1:7401 127.0.0.1:7402
  *
  * In these example requests, a product comes from the source the first time, and then from the cache:
  *

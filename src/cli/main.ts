@@ -6,7 +6,7 @@
  * Signal handlers are installed before anything else is loaded, hence the dynamic import at the end. The first process
  * of a container has no default handlers, and would ignore a signal that arrives during startup.
  *
- * The built command runs from a few bundles that scripts/build-lib.mjs creates, because Node.js would take 0.4 s to
+ * The built command runs from a few bundles that scripts/build-lib.ts creates, because Node.js would take 0.4 s to
  * load the individual modules.
  */
 

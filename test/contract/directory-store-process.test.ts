@@ -62,15 +62,11 @@ describe.skipIf(process.platform !== 'linux')('the store for a backup folder', (
   it.each([1, 4])(
     'blocks neither topology writes nor DNS look-ups when the folder hangs (thread pool size: %i)',
     async (threads) => {
-      const { stdout } = await promisify(execFile)(
-        process.execPath,
-        ['--import', 'tsx', HUNG_FOLDER, folder],
-        {
-          env: { ...process.env, UV_THREADPOOL_SIZE: String(threads) },
-          timeout: WAIT_MS_MAX,
-          killSignal: 'SIGKILL',
-        },
-      )
+      const { stdout } = await promisify(execFile)(process.execPath, [HUNG_FOLDER, folder], {
+        env: { ...process.env, UV_THREADPOOL_SIZE: String(threads) },
+        timeout: WAIT_MS_MAX,
+        killSignal: 'SIGKILL',
+      })
       expect(JSON.parse(stdout) as HungFolderReport).toEqual({
         givenUp: Array(6).fill('UNAVAILABLE'),
         ended: 0,
@@ -82,7 +78,7 @@ describe.skipIf(process.platform !== 'linux')('the store for a backup folder', (
   )
 
   it('leaves no worker process behind when the parent process exits, even after SIGKILL', async () => {
-    const parent: ChildProcess = spawn(process.execPath, ['--import', 'tsx', HUNG_FOLDER, folder], {
+    const parent: ChildProcess = spawn(process.execPath, [HUNG_FOLDER, folder], {
       stdio: 'ignore',
     })
     const ended = new Promise((settle) => parent.once('exit', settle))

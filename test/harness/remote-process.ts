@@ -38,7 +38,7 @@ export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; res
   /** @param module the TypeScript file that serves the methods. */
   constructor(network: Pick<Network, 'launch'>, end: End, module: string) {
     this.end = end
-    this.#process = new Launched(process.execPath, ['--import', 'tsx', module], {
+    this.#process = new Launched(process.execPath, [module], {
       through: (command, args) => network.launch(end, command, args),
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       serialization: 'advanced',

@@ -11,7 +11,7 @@ export function launchShop(
   addresses: readonly string[] = [],
   options: ProcessOptions = {},
 ): Recorded {
-  return launchScript(['--import', 'tsx', 'examples/shop/main.ts', ...addresses], {
+  return launchScript(['examples/shop/main.ts', ...addresses], {
     stdio: ['ignore', 'pipe', 'inherit'],
     ...options,
     env: { PORT: '0', SHOP_DATABASE: database, ...options.env },

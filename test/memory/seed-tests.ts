@@ -12,7 +12,7 @@ export function testSeeds(...seeds: number[]): void {
     { timeout: 900_000 },
     async (seed) => {
       const port = 29_400 + 5 * seed
-      const args = ['--import', 'tsx', 'test/memory/main.ts', '--from', String(seed), '--port', String(port)]
+      const args = ['test/memory/main.ts', '--from', String(seed), '--port', String(port)]
       const { code, output } = await launchScript(args, { killSignal: 'SIGTERM' }).finished
       expect(code, output).toBe(0)
     },

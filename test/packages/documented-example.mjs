@@ -87,7 +87,7 @@ export function codeAfter(heading, index = 0) {
 }
 
 function compile(file) {
-  const tsc = require.resolve('typescript/bin/tsc')
+  const tsc = path.join(require.resolve('typescript/package.json'), '../bin/tsc')
   const { status, stdout } = spawnSync(process.execPath, [tsc, ...COMPILER_OPTIONS, file], {
     encoding: 'utf8',
   })

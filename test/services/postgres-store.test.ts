@@ -344,8 +344,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
     const script = `import { postgresStore } from '${new URL('../../src/integrations/postgres.ts', import.meta.url)}'
       await postgresStore({ url: '${url}', table: 'idle' }).load(['1'], new AbortController().signal)
       console.log(process.getActiveResourcesInfo().filter((kind) => /TCP|Timeout/.test(kind)))`
-    const typescript = new URL('../support/runner/typescript.mjs', import.meta.url).href
-    const args = ['--import', typescript, '--input-type=module', '-e', script]
+    const args = ['--input-type=module', '-e', script]
     expect((await promisify(execFile)(process.execPath, args)).stdout).toBe('[]\n')
   })
 

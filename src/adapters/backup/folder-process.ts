@@ -73,8 +73,8 @@ export class FolderProcess {
 
   private constructor(folder: string) {
     this.#folder = folder
-    const { program, options } = programOf()
-    this.#child = spawn(process.execPath, [...(IS_NODE ? SMALL_PROCESS : []), ...options, program, folder], {
+    const program = programOf()
+    this.#child = spawn(process.execPath, [...(IS_NODE ? SMALL_PROCESS : []), program, folder], {
       // Run in the program's folder, because the node's current directory may have been deleted.
       cwd: dirname(program),
       env: childEnvironment(),
@@ -223,12 +223,12 @@ function notStarted(folder: string, cause: unknown): CacheError {
   )
 }
 
-function programOf(): { readonly program: string; readonly options: readonly string[] } {
+function programOf(): string {
   const program = fileURLToPath(PROGRAM)
-  if (existsSync(program)) return { program, options: [] }
-  // When ringcache runs from source, start the TypeScript file with the `tsx` loader.
+  if (existsSync(program)) return program
+  // When ringcache runs from source, start the TypeScript file.
   const source = program.replace(/js$/, 'ts')
-  if (existsSync(source)) return { program: source, options: ['--import', 'tsx'] }
+  if (existsSync(source)) return source
   throw new CacheError(
     'CONFIGURATION',
     `backups in a folder need the file ${program}: install ringcache as a package, not as part of a bundle`,

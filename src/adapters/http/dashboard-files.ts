@@ -1,4 +1,4 @@
-/** Reads the dashboard's static files, which scripts/build-lib.mjs builds from src/dashboard. */
+/** Reads the dashboard's static files, which scripts/build-lib.ts builds from src/dashboard. */
 
 import { readFile } from 'node:fs/promises'
 import { CacheError } from '../../kernel/errors.ts'

@@ -3,7 +3,7 @@
  * key could then forge a token.
  */
 
-import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
+import { createPublicKey, type KeyObject, type webcrypto, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import type { JWK } from 'jose'
 import { CacheError } from '../../kernel/errors.ts'
@@ -76,7 +76,7 @@ function usable(jwk: JWK, isPrivate: boolean): JWK[] {
         ? [{ kty: 'oct', k, ...about }]
         : []
     }
-    const key = createPublicKey({ key: jwk as JsonWebKey, format: 'jwk' })
+    const key = createPublicKey({ key: jwk as webcrypto.JsonWebKey, format: 'jwk' })
     return isForSignatures(key) ? [{ ...(key.export({ format: 'jwk' }) as JWK), ...about }] : []
   } catch {
     return []

@@ -1,7 +1,7 @@
 /**
  * Creates a certificate authority, and issues node and client certificates. Keys are EC P-256.
  *
- * The X.509 library is bundled into the built command (scripts/build-lib.mjs), and is not a dependency of the package.
+ * The X.509 library is bundled into the built command (scripts/build-lib.ts), and is not a dependency of the package.
  */
 
 import { createPrivateKey, generateKeyPairSync, randomBytes, webcrypto, X509Certificate } from 'node:crypto'

@@ -45,7 +45,6 @@ const JAVA_ARGS = [
 
 /** Returns the reason why Kafka cannot be used on this machine, or undefined if it can. */
 export function missingKafka(): string | undefined {
-  if (Number.parseInt(process.versions.node, 10) < 22) return 'the Kafka client needs Node.js 22.22 or later'
   if (JAVA === undefined || !existsSync(LIBRARIES))
     return 'Kafka or Java is missing: run scripts/install-services.sh kafka'
   return undefined

@@ -3,7 +3,6 @@ import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
 
 const READER = new URL('../../../src/client/codecs/plain-reader.ts', import.meta.url).href
-const LOADER = new URL('../../support/runner/typescript.mjs', import.meta.url).href
 
 /**
  * These flags make V8's pretenuring predictable. V8 decides where to allocate objects only when the young generation is
@@ -35,7 +34,7 @@ const PROGRAM = `
 `
 
 it("decoded objects are allocated in V8's young generation, even after a large result has survived a collection", async () => {
-  const args = [...V8_FLAGS, '--import', LOADER, '--input-type=module', '--eval', PROGRAM]
+  const args = [...V8_FLAGS, '--input-type=module', '--eval', PROGRAM]
   const { stdout } = await promisify(execFile)(process.execPath, args)
   expect(stdout.trim()).toBe('young')
 })

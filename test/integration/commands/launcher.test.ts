@@ -69,7 +69,7 @@ describe('launcher', () => {
   it('runs a cluster with TLS after `cert init`, even if --nodes changes the number of nodes', async () => {
     const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
     expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('Added a `tls` section') })
-    const start = launchScript(['scripts/start.mjs', '--config', config])
+    const start = launchScript(['scripts/start.ts', '--config', config])
     await start.printed(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("certs/ca.crt', cert: '")
     const status = await run('dist/cli/main.js', 'status', '-c', config, ...PATIENT_COMMAND)
@@ -124,12 +124,12 @@ describe('launcher', () => {
   })
 
   it('runs under `npm start`, survives a killed node, and stops all nodes on Ctrl-C', async () => {
-    const start = launchScript(['scripts/start.mjs', '--config', config])
+    const start = launchScript(['scripts/start.ts', '--config', config])
     await start.printed(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("connect({ nodes: ['127.0.0.1:7601'] })")
     expect(start.output).toContain(`Dashboard: http://127.0.0.1:${HTTP_PORT + 1}/`)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
-    expect(await run('scripts/start.mjs', '--config', config)).toMatchObject({
+    expect(await run('scripts/start.ts', '--config', config)).toMatchObject({
       code: 1,
       output: expect.stringContaining(`stop it with \`node scripts/cluster.mjs --config ${config} down\``),
     })
@@ -143,7 +143,7 @@ describe('launcher', () => {
   })
 
   it('leaves no node running when `npm start` is killed', async () => {
-    const start = launchScript(['scripts/start.mjs', '--config', config])
+    const start = launchScript(['scripts/start.ts', '--config', config])
     await start.printed(/^ready/m)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
     await start.end('SIGKILL')

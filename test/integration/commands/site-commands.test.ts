@@ -181,10 +181,7 @@ it('two sites recover from a cut link, and from the loss and rebuild of a site',
 
 it('the program in examples/sites starts two sites, merges a conflict, and stops the sites', async () => {
   const ports = { EU_PORT: '23120', EU_HTTP_PORT: '23121', US_PORT: '23122', US_HTTP_PORT: '23123' }
-  const example = launch(
-    ['--import', 'tsx', join(import.meta.dirname, '../../../examples/sites/main.ts')],
-    ports,
-  )
+  const example = launch([join(import.meta.dirname, '../../../examples/sites/main.ts')], ports)
   await expect.poll(example.output).toMatch(/ready|cannot start/)
   expect(example.output()).toMatch(/merged value.*coffee.*tea.*a set in eu.*a delete in us/s)
   expect(await example.stop()).toBe(0)

@@ -56,7 +56,7 @@ describe('Dockerfile', () => {
   it('installs the runtime dependencies, but no development tools', () => {
     const packages = readdirSync(path.join(app, 'node_modules'))
     expect(packages).toEqual(expect.arrayContaining(['pino', 'yaml', '@platformatic']))
-    for (const name of ['typescript', 'vitest', 'tsx', 'knip']) expect(packages).not.toContain(name)
+    for (const name of ['typescript', 'vitest', 'knip']) expect(packages).not.toContain(name)
   })
 
   it("has a usage example that puts the node's data directory in the volume", async () => {

@@ -12,6 +12,6 @@ it.for([
   await using group = new MemoryGroup('limit', 768 * MB)
   arrange(group)
   const program = `import('${LOAD}').then((load) => process.stdout.write(String(load.currentSurroundings().memoryBytes)))`
-  const { command, args } = group.enclose(process.execPath, ['--import', 'tsx', '-e', program])
+  const { command, args } = group.enclose(process.execPath, ['-e', program])
   expect(Number(execFileSync(command, args, { encoding: 'utf8' }))).toBe(768 * MB)
 })

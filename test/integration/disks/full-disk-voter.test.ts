@@ -33,7 +33,7 @@ afterEach(() => {
 })
 
 async function start(dataDir: string): Promise<void> {
-  voter = fork(PROGRAM, [dataDir], { execArgv: ['--import', 'tsx'] })
+  voter = fork(PROGRAM, [dataDir], { execArgv: [] })
   await once(voter, 'message')
 }
 

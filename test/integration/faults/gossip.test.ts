@@ -28,7 +28,7 @@ describe('gossip between processes', () => {
 
   function start(nodeId: string): void {
     const child = fork(SCRIPT, [nodeId, ...ADDRESSES], {
-      execArgv: ['--import', 'tsx'],
+      execArgv: [],
       stdio: ['pipe', 'inherit', 'inherit', 'ipc'],
     })
     child.on('message', (message: Omit<Seen, 'by'>) => seen.push({ by: nodeId, ...message }))

@@ -24,7 +24,7 @@ it('a counter protected by a lock loses no increment when holders or nodes are k
   const watch = await TopologyWatch.open(processes.addresses)
   const users = new Map<string, ChildProcess>()
   const start = (name: string): void => {
-    const args = ['--import', 'tsx', 'test/support/processes/locking-process.ts', name, counter.url]
+    const args = ['test/support/processes/locking-process.ts', name, counter.url]
     const child = spawn(process.execPath, [...args, ...processes.addresses], { cwd: ROOT, stdio: 'inherit' })
     users.set(name, child)
   }

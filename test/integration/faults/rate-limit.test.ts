@@ -22,11 +22,10 @@ class Callers implements AsyncDisposable {
 
   constructor(addresses: readonly string[]) {
     this.#children = Array.from({ length: PROCESSES }, () => {
-      const child = spawn(
-        process.execPath,
-        ['--import', 'tsx', 'test/support/processes/limited-process.ts', ...addresses],
-        { cwd: ROOT, stdio: ['ignore', 'inherit', 'inherit', 'ipc'] },
-      )
+      const child = spawn(process.execPath, ['test/support/processes/limited-process.ts', ...addresses], {
+        cwd: ROOT,
+        stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+      })
       child.on('message', ({ answer, error }: LimitedReport) => {
         if (answer !== undefined) this.answers.push(answer)
         else if (error !== undefined) this.errors.push(error)

@@ -144,7 +144,7 @@ for (const [format, ending] of Object.entries(ENDINGS)) {
       mode: 'production',
       // Minifying would take most of the test's time, and the tests of esbuild cover minified code.
       optimization: { minimize: false },
-      target: 'node20',
+      target: 'node26',
       entry: './application.mjs',
       experiments: { outputModule: isModule },
       output,

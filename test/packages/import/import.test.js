@@ -51,10 +51,10 @@ test('a database store names the package to install if its driver is missing', a
   })
 })
 
-test('the Kafka bus reports its missing client package, or that Node.js 20 is too old', async () => {
+test('the Kafka bus reports its missing client package', async () => {
   await assert.rejects(async () => kafka({ brokers: ['127.0.0.1:1'], topic: 't' }).open({}), {
     code: 'CONFIGURATION',
-    message: process.version.startsWith('v20.') ? /needs Node.js 22.22/ : /npm install @platformatic\/kafka/,
+    message: /npm install @platformatic\/kafka/,
   })
 })
 

@@ -6,11 +6,10 @@
 import { spawnSync } from 'node:child_process'
 
 const SETTINGS = [
-  ['typescript', '--module', 'commonjs', '--moduleResolution', 'node10', '--esModuleInterop'],
   ['typescript', '--module', 'node16', '--moduleResolution', 'node16'],
   ['typescript', '--module', 'nodenext', '--moduleResolution', 'nodenext'],
   ['typescript', '--module', 'esnext', '--moduleResolution', 'bundler'],
-  ['typescript-6', '--module', 'esnext', '--moduleResolution', 'bundler', '--types', 'node'],
+  ['typescript-7', '--module', 'esnext', '--moduleResolution', 'bundler', '--types', 'node'],
 ]
 
 for (const [compiler, ...settings] of SETTINGS) {

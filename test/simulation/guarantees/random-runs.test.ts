@@ -25,7 +25,7 @@ const root = path.resolve(import.meta.dirname, '../../..')
 function traceHashInChildProcess(seed: number): string | undefined {
   const script = `import { simulate } from './test/simulation/harness/simulation.ts'
     simulate(${seed}).then((report) => console.log('trace ' + report.traceHash))`
-  const output = execFileSync(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', script], {
+  const output = execFileSync(process.execPath, ['--input-type=module', '-e', script], {
     cwd: root,
     encoding: 'utf8',
   })

@@ -4,12 +4,6 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { SeedAnswer, SeedTask } from './worker.ts'
 
-/**
- * The TypeScript loader for the workers. It is used instead of tsx, which adds overhead to every creation of a
- * function.
- */
-const LOADER = new URL('../../support/runner/typescript.mjs', import.meta.url).href
-
 interface Waiting {
   readonly task: SeedTask
   readonly resolve: (answer: SeedAnswer) => void
@@ -27,7 +21,7 @@ export class WorkerPool {
     for (let i = 0; i < size; i++) {
       const child = fork(fileURLToPath(new URL('./worker.ts', import.meta.url)), {
         // Enlarge the young generation of the heap, because a simulation creates much short-lived garbage.
-        execArgv: ['--max-semi-space-size=64', '--no-warnings', '--import', LOADER],
+        execArgv: ['--max-semi-space-size=64', '--no-warnings'],
       })
       child.on('message', (answer) => this.#answered(child, answer as SeedAnswer))
       child.on('exit', (code) => this.#ended(child, code))

@@ -25,7 +25,7 @@ function run(body: string) {
     memory.watch((bytes) => (sampledBytes = bytes))
     const sample = () => (memory.sample(), sampledBytes / MIB)
     console.log(JSON.stringify(await (async () => { ${body} })()))`
-  const args = ['--import', 'tsx', '--input-type=module', '--eval', program]
+  const args = ['--input-type=module', '--eval', program]
   return JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
 }
 

@@ -11,7 +11,7 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
     optimizeSooner()
     // The tag is derived from V8's flags.
     console.log(String(cachedDataVersionTag() !== before))`
-  const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
+  const args = ['--no-warnings', '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[0246]\./.test(process.version)), ''])
 })
@@ -50,7 +50,7 @@ it("a topology change, a backup, or an occasional large invalidation beside call
       isLoweredAfter(...Array(40).fill([slice('invalidation', true), wait]).flat()),
       isLoweredAfter(drain),
     ]))`
-  const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
+  const args = ['--no-warnings', '--input-type=module', '--eval', program]
   const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
   const isTuned = /^v2[0246]\./.test(process.version)
   expect(lowered).toEqual([false, isTuned, false, isTuned, isTuned, false, isTuned, false, isTuned, false])
@@ -75,15 +75,7 @@ it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly af
     numbers.map(onlyDuring).map(alsoAfter)
     mock.timers.tick(1000)
     numbers.map(alsoAfter)`
-  const args = [
-    '--no-warnings',
-    '--no-concurrent-recompilation',
-    '--import',
-    'tsx',
-    '--input-type=module',
-    '--eval',
-    program,
-  ]
+  const args = ['--no-warnings', '--no-concurrent-recompilation', '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   expect(stderr).toBe('')
   expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v2[0246]\./.test(process.version))
@@ -103,14 +95,6 @@ it('V8 keeps its optimized code when a node first frees a buffer', () => {
     discardBuffer(new ArrayBuffer(1))
     first(new Uint8Array(1))
     console.log(String(%ActiveTierIsTurbofan(first)))`
-  const args = [
-    '--no-warnings',
-    '--allow-natives-syntax',
-    '--import',
-    'tsx',
-    '--input-type=module',
-    '--eval',
-    program,
-  ]
+  const args = ['--no-warnings', '--allow-natives-syntax', '--input-type=module', '--eval', program]
   expect(execFileSync(process.execPath, args, { encoding: 'utf8' }).trim()).toBe('true')
 })

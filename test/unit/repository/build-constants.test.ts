@@ -3,8 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-
-const { withConstants } = await import(new URL('../../../scripts/build-constants.mjs', import.meta.url).href)
+import { withConstants } from '../../../scripts/build-constants.ts'
 
 const FILES = new Map([
   [

@@ -1,5 +1,5 @@
 /**
- * Tests that scripts/prepare.mjs installs and builds only when something has changed. The script runs in a temporary
+ * Tests that scripts/prepare.ts installs and builds only when something has changed. The script runs in a temporary
  * folder, with fakes of npm and the compilers that log each call.
  */
 
@@ -29,6 +29,7 @@ const TSC = `
   fs.appendFileSync('calls.log', 'tsc\\n')
   fs.mkdirSync('dist', { recursive: true })
   for (const name of fs.readdirSync('src')) fs.writeFileSync('dist/' + name.replace('.ts', '.js'), '')
+  if (fs.existsSync('tsc-kills')) process.kill(process.ppid, 'SIGKILL')
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300)
   process.exit(fs.existsSync('tsc-fails') ? 2 : 0)
 `
@@ -41,13 +42,15 @@ let folder: string
 
 beforeEach(() => {
   folder = folderForTest()
-  for (const name of ['scripts/prepare.mjs', 'scripts/node-version.cjs'])
+  for (const name of ['scripts/prepare.ts', 'scripts/manifest.ts'])
     cpSync(join(root, name), join(folder, name))
   for (const name of ['chunks', 'constants', 'output', 'lib', 'commonjs'])
-    write(`scripts/build-${name}.mjs`, stepNamed(name))
+    write(`scripts/build-${name}.ts`, stepNamed(name))
   for (const name of ['src', 'npm', 'node_modules/typescript/bin'])
     mkdirSync(join(folder, name), { recursive: true })
-  write('package.json', '{}')
+  write('package.json', '{ "type": "module" }')
+  // The fakes of npm and tsc are CommonJS.
+  for (const name of ['npm', 'node_modules/typescript']) write(`${name}/package.json`, '{}')
   write('tsconfig.json', '{}')
   write('tsconfig.build.json', '{}')
   write('package-lock.json', JSON.stringify(LOCK))
@@ -70,7 +73,7 @@ function prepare(...args: string[]): { status: number | null; output: string } {
 }
 
 function prepareIn(env: NodeJS.ProcessEnv, ...args: string[]): { status: number | null; output: string } {
-  const result = spawnSync(process.execPath, ['scripts/prepare.mjs', ...args], {
+  const result = spawnSync(process.execPath, ['scripts/prepare.ts', ...args], {
     cwd: folder,
     env,
     encoding: 'utf8',
@@ -142,7 +145,7 @@ describe('preparing a checkout', () => {
       [1, 2, 3].map(
         () =>
           new Promise((done) => {
-            spawn(process.execPath, ['scripts/prepare.mjs'], {
+            spawn(process.execPath, ['scripts/prepare.ts'], {
               cwd: folder,
               env: environment(),
               stdio: 'ignore',
@@ -155,28 +158,12 @@ describe('preparing a checkout', () => {
   })
 
   it('takes over the lock of a process that is gone', () => {
-    const gone = spawnSync(process.execPath, ['-e', ''])
-    mkdirSync(join(folder, '.ringcache'))
-    write('.ringcache/prepare.lock', String(gone.pid))
+    write('tsc-kills', '')
+    expect(prepare().status).not.toBe(0)
+    rmSync(join(folder, 'tsc-kills'))
+    calls()
     expect(prepare().status).toBe(0)
-    expect(existsSync(join(folder, '.ringcache/prepare.lock'))).toBe(false)
-  })
-})
-
-describe('the check of the Node.js version', () => {
-  const withVersion = (version: string): { status: number | null; stderr: string } => {
-    const code = `Object.defineProperty(process.versions, 'node', { value: '${version}' }); require('./scripts/node-version.cjs')`
-    return spawnSync(process.execPath, ['-e', code], { cwd: root, encoding: 'utf8' })
-  }
-
-  it.each(['18.20.4', '20.18.3', '0.12.18'])('refuses %s and names the required version', (version) => {
-    const { status, stderr } = withVersion(version)
-    expect(status).toBe(1)
-    expect(stderr).toContain('ringcache needs Node.js 20.19 or newer')
-  })
-
-  it.each(['20.19.0', '22.1.0', '24.0.0'])('accepts %s', (version) => {
-    expect(withVersion(version)).toMatchObject({ status: 0, stderr: '' })
+    expect(calls()).toEqual(['tsc', 'lib', 'commonjs'])
   })
 })
 

@@ -6,15 +6,16 @@
 
 import { spawnSync } from 'node:child_process'
 import path from 'node:path'
-import { prepare, root, runScript } from './prepare.mjs'
+import { root } from './manifest.ts'
+import { prepare, runScript } from './prepare.ts'
 
 /** The coverage tool. `npx` fetches it on first use, because no other script needs it. */
 const C8 = 'c8@12.0.0'
 const OPTIONS = ['--include=src', '--merge-async', '--reporter=html', '--reporter=text-summary']
 
-runScript(() => {
+await runScript(() => {
   prepare()
-  const tests = [process.execPath, path.join('scripts', 'test.mjs'), ...process.argv.slice(2)]
+  const tests = [process.execPath, path.join('scripts', 'test.ts'), ...process.argv.slice(2)]
   const { status } = spawnSync('npx', ['--yes', C8, ...OPTIONS, ...tests], {
     cwd: root,
     stdio: 'inherit',

@@ -18,14 +18,21 @@ import path from 'node:path'
 const STATIC_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]([^'"]+)['"]/gm
 const DYNAMIC_IMPORT = /\bimport\(['"](\.[^'"]+)['"]\)/g
 
+interface Module {
+  readonly imports: readonly string[]
+  /** The modules that are imported on demand. */
+  readonly later: readonly string[]
+  readonly packages: readonly string[]
+}
+
 /** Reads the import graph of all modules that are reachable from `entries`, from the output of tsc. */
-function readModules(entries) {
-  const modules = new Map()
+function readModules(entries: readonly string[]): Map<string, Module> {
+  const modules = new Map<string, Module>()
   const files = new Set(entries)
   for (const file of files) {
     const text = fs.readFileSync(file, 'utf8')
-    const named = (pattern) => [...text.matchAll(pattern)].map(([, name]) => name)
-    const own = (names) =>
+    const named = (pattern: RegExp) => [...text.matchAll(pattern)].map(([, name = '']) => name)
+    const own = (names: string[]) =>
       names.filter((name) => name.startsWith('.')).map((name) => path.resolve(path.dirname(file), name))
     const imported = named(STATIC_IMPORT)
     const module = {
@@ -39,32 +46,29 @@ function readModules(entries) {
   return modules
 }
 
-/**
- * @param {{ entries: string[], command: string, client: string, core: string, node: string }} files
- * @returns {{ groups: string[][], groupsImportedBy: (file: string) => number[] }}
- */
-export function groupModules({ entries, command, client, core, node }) {
+export function groupModules(
+  entries: readonly string[],
+  { command, client, core, node }: Record<'command' | 'client' | 'core' | 'node', string>,
+): { groups: string[][]; groupsImportedBy: (file: string) => number[] } {
   const modules = readModules(entries)
-  const loadedBy = (...roots) => {
+  const loadedBy = (...roots: string[]) => {
     const loaded = new Set(roots)
-    for (const file of loaded) for (const other of modules.get(file).imports) loaded.add(other)
+    for (const file of loaded) for (const other of modules.get(file)?.imports ?? []) loaded.add(other)
     return loaded
   }
   const all = [...entries, ...[...modules.values()].flatMap(({ later }) => later)]
   const light = all.filter((entry) => !loadedBy(entry).has(core))
   const users = [loadedBy(command), loadedBy(client), loadedBy(core), loadedBy(...light)]
 
-  const byKind = new Map()
-  for (const file of [...loadedBy(command, node)].sort()) {
-    const packages = new Set([...loadedBy(file)].flatMap((other) => modules.get(other).packages))
-    const kind = JSON.stringify([users.map((loaded) => loaded.has(file)), [...packages].sort()])
-    byKind.set(kind, [...(byKind.get(kind) ?? []), file])
-  }
+  const byKind = Map.groupBy([...loadedBy(command, node)].sort(), (file) => {
+    const packages = new Set([...loadedBy(file)].flatMap((other) => modules.get(other)?.packages ?? []))
+    return JSON.stringify([users.map((loaded) => loaded.has(file)), [...packages].sort()])
+  })
   const groups = [...byKind.values()]
   const groupOf = new Map(groups.flatMap((files, index) => files.map((file) => [file, index])))
-  const groupsImportedBy = (file) => {
+  const groupsImportedBy = (file: string) => {
     const imported = new Set(modules.get(file)?.imports.map((other) => groupOf.get(other)))
-    return [...imported].filter((group) => group !== undefined && group !== groupOf.get(file))
+    return [...imported].filter((group) => group !== undefined).filter((group) => group !== groupOf.get(file))
   }
   return { groups, groupsImportedBy }
 }

@@ -13,20 +13,17 @@ const VARIABLE = /^var ([\w$]+) = /gm
 const IMPORTS = /^import \{\n([^}]+)\n\} from "\.\/(chunk-\w+\.js)";$/gm
 const EXPORTS = /^export \{\n([^}]+)\n\};$/m
 
-/**
- * @param {Map<string, string>} files the code of each file of a build, by its path
- * @returns {Promise<Map<string, string>>} the same with constants
- */
-export async function withConstants(files) {
-  const changingByName = new Map()
+/** Takes the code of each file of a build, by its path, and returns the same with constants. */
+export async function withConstants(files: ReadonlyMap<string, string>): Promise<Map<string, string>> {
+  const changingByName = new Map<string, Set<string>>()
   for (const [file, code] of files) changingByName.set(path.basename(file), await changingVariablesOf(code))
 
-  const rewrite = (code, changing) =>
+  const rewrite = (code: string, changing = new Set<string>()) =>
     code
       .replace(VARIABLE, (start, name) => (changing.has(name) ? start : `const ${name} = `))
       .replace(IMPORTS, (statement, list, chunk) => {
         const names = pairsOf(list)
-        if (names.some(([name]) => changingByName.get(chunk).has(name))) return statement
+        if (names.some(([name]) => changingByName.get(chunk)?.has(name))) return statement
         const imports = names.map(([name, own]) => `${name} as ${own}$`).join(', ')
         const copies = names.map(([, own]) => `${own} = ${own}$`).join(', ')
         return `import { ${imports} } from "./${chunk}";\nconst ${copies};`
@@ -46,22 +43,22 @@ export async function withConstants(files) {
 }
 
 /** Node.js defines the global `Buffer` as a getter, which optimized code would have to call at each use. */
-function withBuffer(code) {
+function withBuffer(code: string): string {
   return /\bBuffer\./.test(code) ? `import { Buffer } from "node:buffer";\n${code}` : code
 }
 
 /** Finds the variables that are assigned later, by having esbuild warn about each assignment to a constant. */
-async function changingVariablesOf(code) {
+async function changingVariablesOf(code: string): Promise<Set<string>> {
   const { warnings } = await transform(code.replace(VARIABLE, 'const $1 = '), { logLevel: 'silent' })
   const assigned = warnings.filter(({ id }) => id === 'assign-to-constant')
-  const unset = [...code.matchAll(/^var ([\w$, ]+);$/gm)].flatMap(([, names]) => names.split(', '))
-  return new Set([...unset, ...assigned.map(({ text }) => /"(.+)"/.exec(text)[1])])
+  const unset = [...code.matchAll(/^var ([\w$, ]+);$/gm)].flatMap(([, names = '']) => names.split(', '))
+  return new Set([...unset, ...assigned.flatMap(({ text }) => /"(.+)"/.exec(text)?.[1] ?? [])])
 }
 
 /** Parses a list such as `a, b as c` into `[['a', 'a'], ['b', 'c']]`. */
-function pairsOf(list) {
+function pairsOf(list: string): [string, string][] {
   return list.split(',').map((item) => {
-    const [first, second = first] = item.trim().split(' as ')
+    const [first = '', second = first] = item.trim().split(' as ')
     return [first, second]
   })
 }

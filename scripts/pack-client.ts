@@ -11,22 +11,23 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { finishBundles, writeLicences } from './build-output.mjs'
-import { prepare, root, runScript } from './prepare.mjs'
+import type { BuildOptions, Plugin } from 'esbuild'
+import clientPackage from './client-package.json' with { type: 'json' }
+import { type Conditions, root, manifest as whole } from './manifest.ts'
+import { prepare, runScript } from './prepare.ts'
 
-runScript(prepare)
+await runScript(prepare)
 // esbuild is imported late, because `prepare` may have to install it first.
 const { build } = await import('esbuild')
+const { finishBundles, writeLicences } = await import('./build-output.ts')
 
-const readJson = (...parts) => JSON.parse(fs.readFileSync(path.join(...parts), 'utf8'))
 const dist = path.join(root, 'dist')
-const whole = readJson(root, 'package.json')
-const { entries, replaced } = readJson(root, 'scripts', 'client-package.json')
+const { entries, replaced } = clientPackage
 /** The path of each entry point in dist without its file extension, such as `integrations/keyv`, by its export name. */
 const places = new Map(
-  entries.map((name) => [name, /commonjs\/(.+)\.js$/.exec(whole.exports[name].require.default)[1]]),
+  entries.map((name) => [name, /commonjs\/(.+)\.js$/.exec(whole.exports[name]?.require?.default ?? '')?.[1]]),
 )
-const { jose: _onlyForNodes, ...peers } = {
+const { jose: _onlyForNodes, ...peers }: Record<string, unknown> = {
   ...whole.peerDependenciesMeta,
   'lz4-napi': { optional: true },
 }
@@ -40,9 +41,9 @@ const settings = {
   charset: 'ascii',
   legalComments: 'none',
   logLevel: 'warning',
-}
+} satisfies BuildOptions
 
-const replacements = {
+const replacements: Plugin = {
   name: 'replacements',
   setup({ onResolve }) {
     onResolve({ filter: new RegExp(`/(${replaced.join('|')})\\.js$`) }, ({ path: name }) => ({
@@ -60,7 +61,7 @@ const replacements = {
  * Builds the ECMAScript modules. esbuild creates a chunk for each set of entry points that share a module. Here, all
  * entry points and all dynamically imported modules also import the main module, so that the client stays in one file.
  */
-async function buildModules(target) {
+async function buildModules(target: string): Promise<void> {
   const main = path.join(dist, 'index.js')
   const entryPoints = Object.fromEntries(
     [...places].map(([name, place]) => [
@@ -68,7 +69,7 @@ async function buildModules(target) {
       path.join(dist, `${place}.js`),
     ]),
   )
-  const withMain = {
+  const withMain: Plugin = {
     name: 'with-main',
     setup({ onResolve, onLoad }) {
       const importers = new Set(Object.values(entryPoints).filter((file) => file !== main))
@@ -100,8 +101,8 @@ async function buildModules(target) {
   writeLicences(outdir, [metafile])
 }
 
-/** Builds the bundle for tools that cannot load ECMAScript modules. It has the form that build-commonjs.mjs describes. */
-async function buildCommonJs(target) {
+/** Builds the bundle for tools that cannot load ECMAScript modules. It has the form that build-commonjs.ts describes. */
+async function buildCommonJs(target: string): Promise<void> {
   const lines = [...places.values()].map((place) => `exports['${place}'] = () => require('./${place}.js')`)
   await build({
     ...settings,
@@ -117,8 +118,8 @@ async function buildCommonJs(target) {
 }
 
 /** Copies the small CommonJS entry files and the declarations that they need from the build of ringcache. */
-function copyUnchanged(target) {
-  const ofEntries = (ending) => [...places.values()].map((place) => `commonjs/${place}${ending}`)
+function copyUnchanged(target: string): void {
+  const ofEntries = (ending: string) => [...places.values()].map((place) => `commonjs/${place}${ending}`)
   const declarations = new Set(ofEntries('.d.ts'))
   for (const name of declarations) {
     const text = fs.readFileSync(path.join(dist, name), 'utf8')
@@ -133,16 +134,15 @@ function copyUnchanged(target) {
   for (const name of [...declarations, ...others]) fs.cpSync(path.join(dist, name), path.join(target, name))
 }
 
-function manifest() {
+function manifest(): object {
   const { version, license, type, engines, main, types } = whole
   // With the condition `module`, bundlers take the ECMAScript modules also for `require`. They would fail on the
   // CommonJS bundle, which requires the optional libraries of all integrations.
-  const conditionsOf = ({ require, default: module, ...first }) => ({
+  const conditionsOf = ({ require, default: module, ...first }: Conditions = {}) => ({
     ...first,
-    require: { types: require.types, module, default: require.default },
+    require: { types: require?.types, module, default: require?.default },
     default: module,
   })
-  const typePaths = Object.entries(whole.typesVersions['*']).filter(([name]) => places.has(`./${name}`))
   return {
     name: 'ringcache-client',
     version,
@@ -153,7 +153,6 @@ function manifest() {
     engines,
     main,
     types,
-    typesVersions: { '*': Object.fromEntries(typePaths) },
     exports: {
       ...Object.fromEntries(entries.map((name) => [name, conditionsOf(whole.exports[name])])),
       './package.json': './package.json',
@@ -162,7 +161,7 @@ function manifest() {
   }
 }
 
-const destination = process.env.INIT_CWD ?? process.cwd()
+const destination = process.env['INIT_CWD'] ?? process.cwd()
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'ringcache-client-'))
 try {
   const target = path.join(folder, 'dist')

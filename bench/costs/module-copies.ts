@@ -4,25 +4,21 @@
  * names its copy.
  */
 
+import type { ResolveHookSync } from 'node:module'
+
 /** The folders of the build whose modules belong to the nodes when the simulator imports them. */
 const NODE_FOLDERS = /\/dist\/(node|control|snapshot)\//
 /** All copies share this module, because earlier releases recognize an error only by the identity of its class. */
 const ERRORS = /\/dist\/kernel\/errors\.js$/
 
-export function resolve(specifier, context, nextResolve) {
+export const resolveCopy: ResolveHookSync = (specifier, context, nextResolve) => {
   const resolved = nextResolve(specifier, context)
-  // The result is a promise if the hook was installed with `register`.
-  if (resolved instanceof Promise) return resolved.then((one) => withCopy(one, specifier, context))
-  return withCopy(resolved, specifier, context)
-}
-
-function withCopy(resolved, specifier, context) {
   const importer = context.parentURL?.match(/\?copy=(\w+)$/)?.[1]
   if (importer === undefined || !specifier.startsWith('.')) return resolved
   return { ...resolved, url: `${resolved.url}?copy=${copyOf(resolved.url, importer)}` }
 }
 
-function copyOf(url, importer) {
+function copyOf(url: string, importer: string): string {
   if (ERRORS.test(url)) return 'nodes'
   if (importer !== 'simulator') return importer
   if (url.includes('/dist/client/')) return 'client'

@@ -14,12 +14,18 @@
  * beginning with `> ` are always printed.
  */
 
-import { spawn } from 'node:child_process'
+import { type SpawnOptions, spawn } from 'node:child_process'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
-import { PrepareError, prepare, root } from './prepare.mjs'
+import { root } from './manifest.ts'
+import { PrepareError, prepare, runScript } from './prepare.ts'
+
+type Source = 'tarball' | 'client' | 'git' | 'folder' | 'readme'
+type Sources = Record<Source, () => Promise<string>>
+type Case = Readonly<{ name: string; source: Source }>
+type Result = Readonly<{ ok: boolean; output: string }>
 
 const CASES = path.join(root, 'test', 'packages')
 const CASE_TIMEOUT_MS = 10 * 60_000
@@ -36,8 +42,8 @@ const environment = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !OWN_VARIABLES.test(name)),
 )
 
-/** Runs a program to its end. @returns {Promise<{ ok: boolean, output: string }>} */
-function run(command, args, { cwd, env = environment }) {
+/** Runs a program to its end. */
+function run(command: string, args: string[], { cwd, env = environment }: SpawnOptions): Promise<Result> {
   return new Promise((resolve) => {
     // `detached` gives the program its own process group, so that a timeout also kills the program's children.
     const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true })
@@ -49,7 +55,7 @@ function run(command, args, { cwd, env = environment }) {
     }
     const timer = setTimeout(() => {
       output += `\nended after ${CASE_TIMEOUT_MS / 1000} s\n`
-      process.kill(-child.pid, 'SIGKILL')
+      process.kill(-Number(child.pid), 'SIGKILL')
     }, CASE_TIMEOUT_MS)
     child.on('error', (error) => {
       output += error.message
@@ -62,7 +68,7 @@ function run(command, args, { cwd, env = environment }) {
 }
 
 /** Runs a program, and throws a PrepareError if the program fails. */
-async function must(command, args, cwd) {
+async function must(command: string, args: string[], cwd: string): Promise<void> {
   const { ok, output } = await run(command, args, { cwd })
   if (!ok) throw new PrepareError(`${command} ${args.join(' ')} failed:\n${output}`)
 }
@@ -72,16 +78,16 @@ async function must(command, args, cwd) {
  * path or URL.
  *
  * The tarball contains the build of this checkout. The other sources test the build itself, so they build ringcache
- * from a fresh clone, each by a different route (`preparePackage` in prepare.mjs). The small case `application` is the
+ * from a fresh clone, each by a different route (`preparePackage` in prepare.ts). The small case `application` is the
  * only case that uses them.
  * - With `git`, npm installs the development packages itself, and then runs `prepare`.
  * - With `folder`, npm installs nothing in the clone, so `prepare` has to notice the link and install the packages.
  * - With `readme`, `npm pack` runs `prepack`, which has to install the packages and build before the files are packed.
- * @param {string} work a temporary folder
+ * @param work a temporary folder
  */
-function sourcesIn(work) {
-  const once = (make) => {
-    let made
+function sourcesIn(work: string): Sources {
+  const once = (make: () => Promise<string>) => {
+    let made: Promise<string> | undefined
     return () => {
       made ??= make()
       return made
@@ -91,25 +97,26 @@ function sourcesIn(work) {
     const folder = path.join(work, 'tarball')
     fs.mkdirSync(folder)
     await must('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], root)
-    return path.join(folder, fs.readdirSync(folder)[0])
+    return path.join(folder, ...fs.readdirSync(folder))
   })
   const client = once(async () => {
     const folder = path.join(work, 'client')
     fs.mkdirSync(folder)
     await must('npm', ['--prefix', root, 'run', 'pack:client'], folder)
-    return path.join(folder, fs.readdirSync(folder)[0])
+    return path.join(folder, ...fs.readdirSync(folder))
   })
   // Creates a separate git repository with the current files of this checkout, including uncommitted changes.
   const repository = once(async () => {
     const folder = path.join(work, 'repository')
-    const git = (...args) => must('git', [`--git-dir=${folder}`, `--work-tree=${root}`, ...args], root)
+    const git = (...args: string[]) =>
+      must('git', [`--git-dir=${folder}`, `--work-tree=${root}`, ...args], root)
     await must('git', ['init', '--quiet', '--bare', folder], work)
     await git('add', '--all')
     const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost', '-c', 'commit.gpgsign=false']
     await git(...author, 'commit', '--quiet', '--no-verify', '-m', 'The files of the checkout')
     return folder
   })
-  const cloneIn = (name) =>
+  const cloneIn = (name: string) =>
     once(async () => {
       const folder = path.join(work, name)
       await must('git', ['clone', '--quiet', await repository(), folder], work)
@@ -126,14 +133,14 @@ function sourcesIn(work) {
 }
 
 /** Runs the `npm` commands in the README's first shell block, exactly as they are written. */
-function installAsInReadme(clone, cwd) {
-  const [, block] = /```sh\n(.*?)```/s.exec(fs.readFileSync(path.join(clone, 'README.md'), 'utf8'))
+function installAsInReadme(clone: string, cwd: string): Promise<Result> {
+  const block = /```sh\n(.*?)```/s.exec(fs.readFileSync(path.join(clone, 'README.md'), 'utf8'))?.[1]
   const env = { ...environment, npm_config_prefer_offline: 'true', npm_config_audit: 'false' }
-  return run('sh', ['-ec', block.match(/^npm .*/gm).join('\n')], { cwd, env })
+  return run('sh', ['-ec', block?.match(/^npm .*/gm)?.join('\n') ?? 'false'], { cwd, env })
 }
 
-/** Runs one case in `folder`. @returns {Promise<{ ok: boolean, output: string }>} */
-async function runCase({ name, source }, folder, sources) {
+/** Runs one case in `folder`. */
+async function runCase({ name, source }: Case, folder: string, sources: Sources): Promise<Result> {
   fs.cpSync(path.join(CASES, name), folder, { recursive: true })
   // Installing a packed file needs no lifecycle scripts. The other sources need a script to build ringcache.
   const flags = ['tarball', 'client'].includes(source)
@@ -158,30 +165,29 @@ async function runCase({ name, source }, folder, sources) {
 /**
  * Returns the cases and sources that the arguments select. A case with `"byName": true` runs only when it is requested
  * by name.
- * @returns {{ name: string, source: string }[]}
  */
-function chosenCases(asked) {
+function chosenCases(asked: readonly string[]): Case[] {
   const cases = fs.readdirSync(CASES).filter((name) => fs.existsSync(path.join(CASES, name, 'package.json')))
   return (asked.length > 0 ? asked : cases).flatMap((word) => {
-    const [name, source] = word.split(/:(.*)/s)
+    const [name = '', source] = word.split(/:(.*)/s)
     if (!cases.includes(name))
       throw new PrepareError(`no such case: ${name}; the cases are ${cases.join(', ')}`)
     const { sources = ['tarball'], byName = false } = JSON.parse(
       fs.readFileSync(path.join(CASES, name, 'package.json'), 'utf8'),
     )
     if (byName && asked.length === 0) return []
-    if (source === undefined) return sources.map((source) => ({ name, source }))
-    if (sources.includes(source)) return [{ name, source }]
+    if (source === undefined) return sources.map((source: Source) => ({ name, source }))
+    if (sources.includes(source)) return [{ name, source: source as Source }]
     throw new PrepareError(`no such source: ${word}; the sources of ${name} are ${sources.join(', ')}`)
   })
 }
 
 /** Removes duplicate cases, because two runs of the same case and source would share one folder. */
-function withoutRepeats(cases) {
+function withoutRepeats(cases: readonly Case[]): Case[] {
   return [...new Map(cases.map((one) => [`${one.name}:${one.source}`, one])).values()]
 }
 
-async function main() {
+async function main(): Promise<void> {
   const waiting = withoutRepeats(chosenCases(process.argv.slice(2)))
   prepare()
   const work = fs.mkdtempSync(path.join(os.tmpdir(), 'ringcache-packages-'))
@@ -215,10 +221,4 @@ async function main() {
   process.exitCode = counts.failed === 0 ? 0 : 1
 }
 
-try {
-  await main()
-} catch (error) {
-  if (!(error instanceof PrepareError)) throw error
-  console.error(error.message)
-  process.exitCode = 1
-}
+await runScript(main)

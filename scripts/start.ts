@@ -3,12 +3,11 @@
  * work as in scripts/cluster.mjs.
  */
 
-import './node-version.cjs'
-import { prepare, runScript } from './prepare.mjs'
+import { prepare, runScript } from './prepare.ts'
 
 // Prepare the checkout before importing the launcher, which needs the packages and the build.
-runScript(prepare)
-const { launcherCommand, run, load, launcherFor, importBuilt } = await import('./launcher.mjs')
+await runScript(prepare)
+const { launcherCommand, run, load, launcherFor, importBuilt } = await import('./launcher.ts')
 const { runInForeground } = await importBuilt('cli/launcher/foreground.js')
 
 const program = launcherCommand('npm start --')
@@ -17,7 +16,7 @@ const program = launcherCommand('npm start --')
   .action(async (options) => {
     const cluster = await load(options)
     const launcher = launcherFor(options)
-    const hints = [`kill a node: ${launcher} kill ${cluster.nodes.at(-1).id}`]
+    const hints = [`kill a node: ${launcher} kill ${cluster.nodes.at(-1)?.id}`]
     await runInForeground(cluster, { file: options.config, down: `${launcher} down`, hints })
   })
 await run(program)

@@ -4,11 +4,11 @@
  */
 
 import fs from 'node:fs'
+import { manifest } from './manifest.ts'
 
-const manifest = JSON.parse(fs.readFileSync('package.json', 'utf8'))
 for (const name of Object.keys(manifest.peerDependenciesMeta)) {
   if (!['jose', '@platformatic/kafka'].includes(name) && !name.startsWith('@opentelemetry/')) continue
   manifest.dependencies[name] = manifest.devDependencies[name]
-  for (const list of ['devDependencies', 'peerDependenciesMeta']) delete manifest[list][name]
+  for (const list of ['devDependencies', 'peerDependenciesMeta'] as const) delete manifest[list][name]
 }
 fs.writeFileSync('package.json', JSON.stringify(manifest, undefined, 2))

@@ -10,20 +10,13 @@
 
 import fs from 'node:fs'
 import path from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { build } from 'esbuild'
-import { groupModules } from './build-chunks.mjs'
-import { finishBundles, writeLicences } from './build-output.mjs'
+import { type BuildOptions, build, type Plugin } from 'esbuild'
+import { groupModules } from './build-chunks.ts'
+import { finishBundles, writeLicences } from './build-output.ts'
+import { manifest, root } from './manifest.ts'
 
-const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
 const target = path.join(dist, 'lib')
-
-const {
-  exports: entries,
-  dependencies,
-  peerDependenciesMeta,
-} = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8'))
 
 /** Matches a reference to a script that runs in a worker thread or a child process. */
 const PROGRAM = /new URL\('\.\/([\w-]+)\.js', import\.meta\.url\)/g
@@ -31,8 +24,9 @@ const PROGRAM = /new URL\('\.\/([\w-]+)\.js', import\.meta\.url\)/g
 const OWN_REQUIRE = /^(import \{ createRequire \}|const require =) .*$/gm
 
 /** The entry points, by their file name in dist/lib. For example, `ringcache/keyv` becomes keyv.js. */
-const modules = { program: path.join(dist, 'cli', 'program.js') }
-for (const [name, { require: conditions }] of Object.entries(entries)) {
+const command = path.join(dist, 'cli', 'program.js')
+const modules: Record<string, string> = { program: command }
+for (const [name, { require: conditions }] of Object.entries(manifest.exports)) {
   if (conditions === undefined) continue
   modules[name === '.' ? 'index' : name.slice(2)] = path.join(
     root,
@@ -40,11 +34,11 @@ for (const [name, { require: conditions }] of Object.entries(entries)) {
   )
 }
 /** The scripts that run in worker threads or child processes, by name. */
-const programs = {}
-for (const name of fs.readdirSync(dist, { recursive: true })) {
+const programs: Record<string, string> = {}
+for (const name of fs.readdirSync(dist, { recursive: true, encoding: 'utf8' })) {
   if (!name.endsWith('.js') || /^(lib|commonjs)\W/.test(name)) continue
   const file = path.join(dist, name)
-  for (const [, program] of fs.readFileSync(file, 'utf8').matchAll(PROGRAM))
+  for (const [, program = ''] of fs.readFileSync(file, 'utf8').matchAll(PROGRAM))
     programs[program] = path.join(path.dirname(file), `${program}.js`)
 }
 
@@ -52,7 +46,7 @@ for (const name of fs.readdirSync(dist, { recursive: true })) {
  * Returns a module's source with `import.meta.url` adjusted for bundling. The scripts of threads and child processes
  * resolve to dist/lib, and other files resolve from the module's original location in dist.
  */
-function placed(file) {
+function placed(file: string): string {
   const place = JSON.stringify(path.relative(target, file).split(path.sep).join('/'))
   return fs
     .readFileSync(file, 'utf8')
@@ -61,7 +55,7 @@ function placed(file) {
     .replaceAll('import.meta.own', 'import.meta.url')
 }
 
-const places = {
+const places: Plugin = {
   name: 'places',
   setup({ onLoad, onResolve }) {
     onResolve({ filter: /\/aws-sdk\.js$/ }, () => ({ path: './aws-sdk.cjs', external: true }))
@@ -70,20 +64,20 @@ const places = {
   },
 }
 
-const { groups, groupsImportedBy } = groupModules({
-  entries: Object.values(modules),
-  command: modules.program,
-  client: modules.index,
+const { groups, groupsImportedBy } = groupModules(Object.values(modules), {
+  command,
+  client: path.join(dist, 'index.js'),
   core: path.join(dist, 'node', 'node-core.js'),
   node: path.join(dist, 'node', 'cache-node.js'),
 })
-const importsOf = (names) => names.map((name) => `\nimport ${JSON.stringify(name)}`).join('')
-const grouped = {
+const importsOf = (names: readonly string[] = []) =>
+  names.map((name) => `\nimport ${JSON.stringify(name)}`).join('')
+const grouped: Plugin = {
   name: 'grouped',
   setup({ onLoad, onResolve }) {
     onResolve({ filter: /^group:/ }, ({ path: name }) => ({ path: name.slice(6), namespace: 'group' }))
     onLoad({ filter: /^/, namespace: 'group' }, ({ path: index }) => ({
-      contents: importsOf(groups[index]),
+      contents: importsOf(groups[Number(index)]),
       resolveDir: dist,
     }))
     onLoad({ filter: /\.js$/ }, ({ path: file }) => ({
@@ -95,9 +89,8 @@ const grouped = {
 
 fs.rmSync(target, { recursive: true, force: true })
 const settings = {
-  outdir: target,
   bundle: true,
-  external: Object.keys({ ...dependencies, ...peerDependenciesMeta }),
+  external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependenciesMeta }),
   metafile: true,
   platform: 'node',
   format: 'esm',
@@ -109,17 +102,18 @@ const settings = {
   legalComments: 'none',
   logLevel: 'warning',
   plugins: [places],
-}
+} satisfies BuildOptions
 const { metafile } = await build({
   ...settings,
   entryPoints: modules,
+  outdir: target,
   splitting: true,
   plugins: [grouped, places],
 })
 await finishBundles(metafile)
 // Each script for a thread or child process is bundled as one self-contained file. Sharing code with these scripts
 // would split the main build into more chunks.
-await build({ ...settings, entryPoints: programs })
+await build({ ...settings, entryPoints: programs, outdir: target })
 await build({
   ...settings,
   stdin: {
@@ -128,13 +122,13 @@ await build({
       .readFileSync(path.join(dist, 'client', 'package-loaders.js'), 'utf8')
       .replace(OWN_REQUIRE, ''),
   },
-  outdir: undefined,
   outfile: path.join(target, 'package-loaders.cjs'),
   format: 'cjs',
 })
 const sdk = await build({
   ...settings,
   entryPoints: [path.join(dist, 'adapters', 'backup', 's3', 'aws-sdk.js')],
+  outdir: target,
   format: 'cjs',
   outExtension: { '.js': '.cjs' },
   // The SDK is minified because it is large, but its functions and classes keep their names.

@@ -12,14 +12,12 @@
 
 import fs from 'node:fs'
 import path from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { build, transform } from 'esbuild'
+import { build, type Plugin, transform } from 'esbuild'
+import { manifest, root } from './manifest.ts'
 
-const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
 const target = path.join(dist, 'commonjs')
 const BUNDLE = 'ringcache.cjs'
-const manifest = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8'))
 
 /**
  * The entry points of package.json that have been built, as paths in dist without the file extension, such as
@@ -27,13 +25,14 @@ const manifest = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'ut
  */
 const entries = Object.values(manifest.exports)
   .map((conditions) => /^\.\/dist\/commonjs\/(.+)\.js$/.exec(conditions.require?.default ?? '')?.[1])
-  .filter((entry) => entry !== undefined && fs.existsSync(path.join(dist, `${entry}.js`)))
+  .filter((entry) => entry !== undefined)
+  .filter((entry) => fs.existsSync(path.join(dist, `${entry}.js`)))
 
 /**
  * An esbuild plugin that rewrites `import.meta.url`, so that a bundled module resolves files from its original location
  * in dist. The scripts of threads and child processes, the AWS SDK and package-loaders.cjs are taken from dist/lib.
  */
-const originalPlaces = {
+const originalPlaces: Plugin = {
   name: 'original-places',
   setup({ onLoad, onResolve }) {
     onResolve({ filter: /\/aws-sdk\.js$/ }, () => ({ path: '../lib/aws-sdk.cjs', external: true }))
@@ -55,7 +54,7 @@ const originalPlaces = {
   },
 }
 
-async function bundle() {
+async function bundle(): Promise<void> {
   const { outputFiles } = await build({
     stdin: {
       contents: entries
@@ -82,17 +81,17 @@ async function bundle() {
   })
   // The comments take an eighth of the bundle, and dist/lib has them too. esbuild drops them only together with the
   // white space, so a second pass restores the layout.
-  const { code } = await transform(outputFiles[0].text, { charset: 'utf8' })
+  const { code } = await transform(outputFiles.map(({ text }) => text).join(''), { charset: 'utf8' })
   fs.writeFileSync(path.join(target, BUNDLE), code)
 }
 
 /** Returns the relative specifier with which the file `from` imports the file `to`, both in dist/commonjs. */
-function specifier(from, to) {
+function specifier(from: string, to: string): string {
   const relative = path.posix.relative(path.posix.dirname(from), to)
   return relative.startsWith('../') ? relative : `./${relative}`
 }
 
-function writeEntry(entry) {
+function writeEntry(entry: string): void {
   const file = path.join(target, `${entry}.js`)
   fs.mkdirSync(path.dirname(file), { recursive: true })
   fs.writeFileSync(file, `module.exports = require('${specifier(entry, BUNDLE)}')['${entry}']()\n`)
@@ -108,8 +107,8 @@ function writeEntry(entry) {
  * Copies the declaration files of the entry points and of all modules that they import. The imported declarations all
  * go into one flat folder, because each additional folder would add a disk block to the installed size.
  */
-function copyDeclarations() {
-  const placeOf = (name) => (entries.includes(name) ? name : `types/${name.replaceAll('/', '.')}`)
+function copyDeclarations(): void {
+  const placeOf = (name: string) => (entries.includes(name) ? name : `types/${name.replaceAll('/', '.')}`)
   fs.mkdirSync(path.join(target, 'types'))
   const names = new Set(entries)
   for (const name of names) {
