@@ -48,7 +48,11 @@ async function prepareSuites(steps: Steps, suites: readonly Suite[]): Promise<vo
   if (servers.length > 0)
     await steps.command(`install ${servers.join(', ')}`, ['scripts/install-services.sh', ...servers])
   if (suites.some(({ needsReleases }) => needsReleases))
-    await steps.command('build earlier releases', ['npx', 'tsx', 'test/support/processes/build-releases.ts'])
+    await steps.command('build the previous release', [
+      'npx',
+      'tsx',
+      'test/support/processes/build-releases.ts',
+    ])
 }
 
 async function runSuite(steps: Steps, suite: Suite): Promise<void> {

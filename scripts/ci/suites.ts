@@ -18,7 +18,7 @@ export interface Suite {
   readonly packages?: readonly string[]
   /** The servers that the suite needs, by the names that scripts/install-services.sh accepts. */
   readonly servers?: readonly string[]
-  /** Whether the suite's tests run earlier releases of ringcache, which must be built first. */
+  /** Whether the suite's tests run the previous release of ringcache, which must be built first. */
   readonly needsReleases?: true
   /**
    * The path prefixes of the code that the suite tests. The suite gets priority if a commit changes that code or the
@@ -107,7 +107,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'releases',
-    minutes: 6,
+    minutes: 4,
     files: [...below('test/integration', 'releases/'), ...testsIn('test/services', 'postgres-releases')],
     servers: ['postgres'],
     needsReleases: true,

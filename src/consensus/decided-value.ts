@@ -12,8 +12,10 @@ import { CacheError } from '../kernel/errors.ts'
 import { applyAll, applyChange, isRefused } from '../topology/apply-change.ts'
 import { CHANGE_LIST_MAX, CHANGES, encodeChanges } from '../topology/change-codec.ts'
 import type { TopologyChange } from '../topology/changes.ts'
+import { levelOf } from '../topology/feature-levels/features.ts'
 import type { Topology } from '../topology/topology.ts'
 import { mayLoseVote } from '../topology/voters.ts'
+import { SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import { RecordHasher } from './record-hash.ts'
 
 export interface DecidedValue {
@@ -40,7 +42,7 @@ export function draftValue(
   changes: readonly TopologyChange[],
   hash: (record: Topology) => string = (record) => new RecordHasher().hash(record),
 ): Draft {
-  const first = changes.slice(0, CHANGE_LIST_MAX)
+  const first = [...overdueRaise(topology), ...changes].slice(0, CHANGE_LIST_MAX)
   // Do not propose a voter's removal if too few voters would remain (`mayLoseVote`). This check cannot be in
   // `applyChange`, because a node of an earlier release may still commit such a removal, and all nodes must apply what
   // is committed.
@@ -55,11 +57,19 @@ export function draftValue(
     else if (isRefusedAlone(topology, change)) refused.push(change)
   })
   if (good.length === 0) return { value: undefined, refused: first }
-  const w = new ByteWriter(1024)
-  w.uint8(FORMAT)
-  w.text(hash(applied.topology))
-  CHANGES.write(w, good)
-  return { value: w.toBytes(), refused }
+  return { value: encodeValue({ hash: hash(applied.topology), changes: good }), refused }
+}
+
+/**
+ * Returns the change that raises the record of an old data directory to the lowest level at which this release runs.
+ * It precedes all other changes, so no process of this release becomes a member below that level.
+ *
+ * The level must not be raised when the record is read. A stored vote holds the hash of the next record, which covers
+ * the old level, and after a power loss that vote has to be completed as it is.
+ */
+function overdueRaise(topology: Topology): TopologyChange[] {
+  const [from, to] = [levelOf(topology), SUPPORTED_LEVELS.min]
+  return from < to ? [{ kind: 'LevelRaised', from, to, members: [] }] : []
 }
 
 /**
@@ -68,6 +78,14 @@ export function draftValue(
  */
 function isRefusedAlone(topology: Topology, change: TopologyChange): boolean {
   return isRefused(applyChange(topology, change))
+}
+
+export function encodeValue({ hash, changes }: DecidedValue): Uint8Array {
+  const w = new ByteWriter(1024)
+  w.uint8(FORMAT)
+  w.text(hash)
+  CHANGES.write(w, changes)
+  return w.toBytes()
 }
 
 /** @throws CacheError PROTOCOL_ERROR if the bytes are malformed */

@@ -5,7 +5,6 @@
 
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { TopologyChange } from '../topology/changes.ts'
-import { isSupported } from '../topology/feature-levels/features.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
 import { type NodeOptions, ownAddress, ownLevels } from './node-options.ts'
 
@@ -52,13 +51,11 @@ export class JoinRequests {
     const { nodeId } = this.#options
     const node = this.ownRecord(topology, diskId)
     const old = topology.nodes.find((member) => member.nodeId === nodeId && member.state !== 'gone')
-    const levelField = isSupported(topology, 'levelInRecord')
-      ? { levelMax: ownLevels(this.#options).max }
-      : {}
+    const levelMax = ownLevels(this.#options).max
     if (old === undefined || old.incarnation === this.#incarnation)
-      return { kind: 'NodeJoined', node, ...levelField }
+      return { kind: 'NodeJoined', node, levelMax }
     const process = { nodeId: old.nodeId, incarnation: old.incarnation }
-    return { kind: 'NodeRestarted', old: process, node, ...levelField }
+    return { kind: 'NodeRestarted', old: process, node, levelMax }
   }
 
   /** The entry that this process would have among the nodes of the topology. */

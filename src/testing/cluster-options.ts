@@ -7,6 +7,7 @@ import type { NodeOptions } from '../control/node-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { isPromise, warnOfUnknown } from '../kernel/option-checks.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
+import { SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import type { TestRegion } from './test-regions.ts'
 
 // biome-ignore format: lists of names
@@ -44,6 +45,8 @@ export function checkNodeOptions(node: Partial<NodeOptions> | undefined): void {
   warnOfUnknown(node.rebalance, NAMES.rebalance, 'node.rebalance')
   warnOfUnknown(node.snapshots, NAMES.snapshots, 'node.snapshots')
   warnOfUnknown(node.featureLevels, ['min', 'max'], 'node.featureLevels')
+  if (node.featureLevels && node.featureLevels.max < SUPPORTED_LEVELS.min)
+    throw invalidArgument(`node.featureLevels.max must be at least ${SUPPORTED_LEVELS.min}`)
   for (const rule of node.access ?? []) warnOfUnknown(rule, NAMES.rule, 'node.access')
   for (const one of node.nodes ?? [])
     warnOfUnknown(one, ['nodeId', 'address', 'zone', 'weight'], 'node.nodes')

@@ -4,6 +4,7 @@
  */
 
 import type { RegionId } from '../kernel/ids.ts'
+import { SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import { alterGroup, createGroup } from './apply-groups.ts'
 import type { TopologyChange } from './changes.ts'
 import { levelOf } from './feature-levels/features.ts'
@@ -158,7 +159,8 @@ function createRegion(topology: Topology, created: Omit<RegionRecord, 'regionId'
 /**
  * Raises the feature level (features.ts). The change lists the processes that have announced support for the new level.
  * It is refused if a process is missing from that list, for example after a join or restart. It is also refused while a
- * node has failed, because that node might return with an older release.
+ * node has failed, because that node might return with an older release. A raise to the lowest level at which this
+ * release runs has no conditions, because no node that needs a lower level is accepted as a peer.
  */
 function raiseLevel(
   topology: Topology,
@@ -166,6 +168,7 @@ function raiseLevel(
 ): ChangeOutcome {
   const level = levelOf(topology)
   if (level !== from || to <= from) return refuse(`the feature level is ${level}`)
+  if (to <= SUPPORTED_LEVELS.min) return { ...topology, featureLevel: to }
   if (topology.ring.paused) return refuse('the feature level does not rise while the rebalance is paused')
   const present = topology.nodes.filter(({ state }) => state !== 'gone')
   const silent = present.find(

@@ -16,10 +16,11 @@ export interface LevelRange {
 }
 
 /**
- * The feature levels that this release supports. Raise `max` with each new level. `min` never rises, so that every
- * release can join a cluster of any earlier release.
+ * The feature levels at which this release runs a cluster. Raise `max` with each new level. `min` is the highest level
+ * of the previous release. A stored record of a lower level is still opened, and its next commit raises it to `min`
+ * (consensus/decided-value.ts).
  */
-export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 12 }
+export const SUPPORTED_LEVELS: LevelRange = { min: 11, max: 12 }
 /** The range assumed for a node that announces no feature levels. */
 export const FIRST_LEVEL: LevelRange = { min: 1, max: 1 }
 
@@ -44,7 +45,8 @@ export function readLevels(r: ByteReader): LevelRange {
 }
 
 /**
- * Checks that a node supports the cluster's level.
+ * Checks that a node can work with a record of this level. Below `SUPPORTED_LEVELS.min`, the node must be one that
+ * raises the record in its next commit. A node that supports the lower level would act on it instead.
  * @throws CacheError VERSION_MISMATCH naming the node and the remedy
  */
 export function requireLevel(level: number, levels: LevelRange, nodeId: string): void {
@@ -54,7 +56,14 @@ export function requireLevel(level: number, levels: LevelRange, nodeId: string):
       `the cluster has feature level ${level}, ${nodeId} supports ${levels.max} at most: upgrade ringcache on ${nodeId} to the release of the other nodes`,
     )
   }
-  if (level < levels.min) {
+  const { min } = SUPPORTED_LEVELS
+  if (level < min && levels.min < min) {
+    throw new CacheError(
+      'VERSION_MISMATCH',
+      `the data directory has feature level ${level}, and ${nodeId} runs an earlier release: stop all nodes and upgrade them together, or run 1.5.0 on all nodes until the level is ${min}`,
+    )
+  }
+  if (Math.max(level, min) < levels.min) {
     throw new CacheError(
       'VERSION_MISMATCH',
       `the cluster has feature level ${level}, ${nodeId} needs ${levels.min} at least: run an earlier release on ${nodeId} until the level has been raised`,

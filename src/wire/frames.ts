@@ -10,8 +10,11 @@ import type { ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { FrameStream } from './transport.ts'
 
-/** The protocol versions of this release. A node and a client use the highest that both support. */
-export const PROTOCOL_VERSION_MIN: number = 1
+/**
+ * The protocol versions of this release. A node and a client use the highest that both support. The lowest is the
+ * highest version of the previous release.
+ */
+export const PROTOCOL_VERSION_MIN: number = 13
 export const PROTOCOL_VERSION_MAX: number = 14
 /** From this version on, clients understand TOPOLOGY_CHANGE. */
 export const TOPOLOGY_CHANGE_VERSION: number = 3

@@ -141,10 +141,13 @@ export function decodeHello(r: ByteReader): Hello {
 export function negotiate(versionMin: number, versionMax: number): number {
   const version = Math.min(versionMax, PROTOCOL_VERSION_MAX)
   if (version < versionMin || version < PROTOCOL_VERSION_MIN) {
-    const older = versionMin > PROTOCOL_VERSION_MAX ? 'that node' : 'the other side'
+    const remedy =
+      versionMin > PROTOCOL_VERSION_MAX
+        ? 'upgrade that node'
+        : 'upgrade the other side to ringcache 1.5.0 or later. If it is a node, upgrade all nodes to 1.5.0 first, or stop all nodes and upgrade them together'
     throw new CacheError(
       'VERSION_MISMATCH',
-      `the node that was called speaks protocol versions ${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION_MAX}, the other side ${versionMin} to ${versionMax}: upgrade ${older}`,
+      `the node that was called speaks protocol versions ${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION_MAX}, the other side ${versionMin} to ${versionMax}: ${remedy}`,
     )
   }
   return version

@@ -1,7 +1,7 @@
 /**
- * Builds earlier releases of this repository, for tests of rolling upgrades. Each release is extracted from git and
- * built once, into a folder that git ignores. test/support/processes/build-releases.ts builds all releases in advance,
- * so that no build competes with a test for CPU time.
+ * Builds the previous release of this repository, for tests of rolling upgrades. The release is extracted from git and
+ * built once, into a folder that git ignores. test/support/processes/build-releases.ts builds it in advance, so that
+ * the build does not compete with a test for CPU time.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -9,34 +9,8 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, s
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/**
- * The commits of the earlier releases that tests run (see docs/reference/compatibility.md). To save build time, a
- * release is listed only if it differs from the others in some feature.
- */
-export const RELEASES = {
-  /** A release with neither feature levels nor TLS. */
-  first: 'a558e5e',
-  /** A release that does not yet order tag invalidations and writes by logical timestamps (invalidation stamps). */
-  withoutMarks: '4118814',
-  /**
-   * A release at feature level 7, which supports replication between sites and data stores on existing database tables.
-   */
-  atLevel7: '69b17bb',
-  /** A release without the direct path, the transport that bypasses node:http2. */
-  withoutDirectPath: '1e9fb64',
-  /** Version 1.0.0, which has the previous feature level. */
-  atLevel8: '1b9b76b',
-  /** Version 1.1.0, which has the current feature level. */
-  atLevel9: '5583ecd',
-  /** Version 1.2.0, which has no relays. */
-  withoutRelays: '48d30dd',
-  /** Version 1.3.0, which has no large messages. */
-  withoutLargeMessages: 'e61a21c',
-  /** Version 1.4.0, from which users upgrade. */
-  last: '50722d2',
-} as const
-
-export type Release = (typeof RELEASES)[keyof typeof RELEASES]
+/** The commit of version 1.5.0, the only earlier release that runs beside this one. */
+export const PREVIOUS_RELEASE = '9ac86d2'
 
 interface LockedPackage {
   readonly version?: string
@@ -54,11 +28,11 @@ const ONLY_JAVASCRIPT = ['--noCheck', '--declaration', 'false', '--isolatedDecla
 const ONLY_TO_RUN = ['--omit=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund']
 
 /** Returns whether the local git history contains the commit. A shallow clone or a source archive does not. */
-export function hasCommit(commit: Release): boolean {
+export function hasCommit(commit: string): boolean {
   return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
 }
 
-export function isBuilt(commit: string): boolean {
+function isBuilt(commit: string): boolean {
   return existsSync(join(BUILDS, commit))
 }
 

@@ -8,7 +8,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
-import { RELEASES } from '../harness/earlier-release.ts'
+import { PREVIOUS_RELEASE } from '../harness/earlier-release.ts'
 import { THIS_BUILD } from '../harness/processes.ts'
 import { hasPodman } from '../support/image/podman.ts'
 import { Application, restrictedPod } from '../support/kubernetes/application.ts'
@@ -62,7 +62,7 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
     kubernetes = new Kubernetes()
     const released = join(kubernetes.folder, 'released')
     mkdirSync(released)
-    execSync(`git archive ${RELEASES.withoutRelays} | tar -x -C ${released}`, { cwd: THIS_BUILD })
+    execSync(`git archive ${PREVIOUS_RELEASE} | tar -x -C ${released}`, { cwd: THIS_BUILD })
     await kubernetes.start([await imageOf(THIS_BUILD), await imageOf(released)])
   }, 1_800_000)
   afterAll(() => kubernetes.stop())
@@ -281,18 +281,17 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
     it('has run every command of the guide', () => expect([...untried]).toEqual([]))
   })
 
-  describe('a release of version 1.2', () => {
+  describe('a release of version 1.5', () => {
     beforeAll(() => kubernetes.enter('released'))
     afterAll(() => run('kubectl delete namespace released --wait=false'))
 
     it('keeps its entries, Secrets and addresses under the new chart, and then with the new image', async () => {
-      const values = `image.repository=${REPOSITORY},image.tag=1.2.0,config.replication.partitions=64`
+      const values = `image.repository=${REPOSITORY},image.tag=1.5.0,config.replication.partitions=64`
       const notes = await run(`helm install ringcache released/deploy/helm --set ${values} --wait`)
       application = await Application.start(kubernetes, IMAGE, notes, APPLICATION)
       await expect(run(`${UPGRADE} --set image.version=${VERSION}`)).rejects.toThrow(
-        'set image.version=1.2.0',
+        'set image.version=1.5.0',
       )
-      // Nodes of that version do not relay, so calls can fail while DNS lags.
       await application.problemsDuring(async () => {
         expect(await run(`${UPGRADE} --set image.version= --wait --timeout 10m`)).toContain(
           'ringcache-2.ringcache.released',

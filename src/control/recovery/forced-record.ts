@@ -14,8 +14,9 @@ import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
 import { applyAll, applyChange, isRefused } from '../../topology/apply-change.ts'
 import { decodeChanges, encodeChanges } from '../../topology/change-codec.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
-import { levelFor, levelOf } from '../../topology/feature-levels/features.ts'
+import { levelOf } from '../../topology/feature-levels/features.ts'
 import type { NodeRecord, PartitionRecord, RingRecord, Topology } from '../../topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
 import { fullRing, ringChange } from '../rebalance/ring-change.ts'
 
 export type Survivor = Omit<NodeRecord, 'state'>
@@ -90,7 +91,7 @@ export function forcedRecord(
     nodes,
     voters: [{ nodeId, diskId, address }],
     partitions,
-    featureLevel: Math.max(levelOf(topology), levelFor('forcedRecovery')),
+    featureLevel: Math.max(levelOf(topology), SUPPORTED_LEVELS.min),
   }
   return { ...next, ring: ringOf(next) }
 }

@@ -172,10 +172,6 @@ export function isSupported(topology: Topology, feature: Feature): boolean {
   return isInLevel(levelOf(topology), feature)
 }
 
-export function levelFor(feature: Feature): number {
-  return LEVEL_OF[feature]
-}
-
 export function isInLevel(level: number, feature: Feature): boolean {
   return level >= LEVEL_OF[feature]
 }

@@ -5,12 +5,8 @@ import type { Cache } from '../../../src/client/cache.ts'
 import { openLazyClient } from '../../../src/client/cache-client.ts'
 import type { Count } from '../../../src/client/operations/counters.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
-import { ByteReader } from '../../../src/kernel/bytes.ts'
-import type { Version } from '../../../src/kernel/ids.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
-import { FrameType, openFrame } from '../../../src/wire/frames.ts'
-import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 async function open(
@@ -200,43 +196,6 @@ describe('a client that connects in the background', () => {
       undefined,
       undefined,
     ])
-  })
-})
-
-/** Makes the node choose protocol version 1, by lowering the highest version that each HELLO offers. */
-function speakVersion1({ network }: TestCluster, { address, host, core }: TestNode): void {
-  if (core === undefined) throw new Error('the node does not run')
-  network.listen(address, host, (service, stream, remote) => {
-    const handler = core.accept(service, stream, remote)
-    const lowered = (hello: Uint8Array): Uint8Array =>
-      openFrame(encodeHello({ ...decodeHello(new ByteReader(hello, 1)), versionMax: 1 }))
-    return {
-      frame: (body) => handler.frame(body[0] === FrameType.hello ? lowered(body) : body),
-      drained: () => handler.drained(),
-      closed: (error) => handler.closed(error),
-    }
-  })
-}
-
-describe('a client of nodes that speak only protocol version 1', () => {
-  it('rejects newer calls such as count and rateLimit with UNSUPPORTED, but still supports valueVersion conditions', async () => {
-    const { cluster, run } = await open()
-    for (const node of cluster.nodes) speakVersion1(cluster, node)
-    const cache = await cluster.connect()
-    for (const call of [
-      () => cache.count('k'),
-      () => cache.getAndDelete('k'),
-      () => cache.getAndTouch('k'),
-      () => cache.rateLimit('k', { limit: 1, window: 1000, whenUnavailable: 'allow' }),
-      () => cache.atomic().count('k').execute(),
-      () => cache.atomic().rateLimit('k', { limit: 1, window: 1000 }).execute(),
-    ])
-      await expect(run<unknown>(call())).rejects.toMatchObject({ code: 'UNSUPPORTED', outcome: 'none' })
-    await run(cache.set('k', 1))
-    const valueVersion = (await run(cache.getEntry('k')))?.valueVersion as Version
-    expect(await run(cache.atomic().check('k', { valueVersion }).execute())).toMatchObject({ ok: true })
-    expect(await run(cache.set('k', 2, { when: { valueVersion } }))).toMatchObject({ ok: true })
-    expect(await run(cache.set('k', 3, { when: { valueVersion } }))).toMatchObject({ ok: false })
   })
 })
 

@@ -1,6 +1,7 @@
 /** Tests which requests primaries and followers answer, including after a restart of a node or of the whole cluster. */
 
 import { afterEach, describe, expect, it } from 'vitest'
+import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../../src/wire/frames.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
 import {
@@ -190,8 +191,8 @@ function oldClient(bench: ClusterBench, clusterId: string): RawClient {
 
 function helloTo(clusterId: string): Uint8Array {
   return encodeHello({
-    versionMin: 1,
-    versionMax: 1,
+    versionMin: PROTOCOL_VERSION_MIN,
+    versionMax: PROTOCOL_VERSION_MAX,
     lane: 'operations',
     session: 'feedfeedfeedfeed',
     streamNumber: 1,

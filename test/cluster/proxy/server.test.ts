@@ -3,27 +3,20 @@
 import { randomBytes } from 'node:crypto'
 import { Duplex } from 'node:stream'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../../../src/proxy/limits.ts'
 import { inlineWords } from '../../../src/proxy/resp/inline-words.ts'
 import { Output, offHeapIfLong } from '../../../src/proxy/server/output.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { FrameType, openFrame } from '../../../src/wire/frames.ts'
-import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
+import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import { type SimulatedProxy, simulatedProxy } from '../../support/redis/simulated-proxy.ts'
 
 const matching = (pattern: RegExp) => expect.stringMatching(pattern)
 const refusals = ({ core }: SimulatedProxy) =>
   core.metrics().find(({ name }) => name.endsWith('refusals_total'))?.samples
 
-async function start(olderNodes = 0) {
+async function start() {
   const cluster = await createTestCluster()
   onTestFinished(() => cluster.close())
-  speakProtocol9(
-    cluster,
-    cluster.nodes.slice(0, olderNodes).map(({ address }) => address),
-  )
   const [proxy, other] = [await simulatedProxy(cluster), await simulatedProxy(cluster, 'other')]
   const redis = proxy.connect()
   const subscribers = async (count: number, line: string, at = other) => {
@@ -38,25 +31,6 @@ async function start(olderNodes = 0) {
     redis,
     subscribers,
     ask: (...lines: string[]) => cluster.run(redis.all(...lines)),
-  }
-}
-
-function speakProtocol9({ network }: TestCluster, addresses: string[]): void {
-  const dialerOf = network.dialer.bind(network)
-  network.dialer = (...args) => {
-    const dialer = dialerOf(...args)
-    const open = dialer.open.bind(dialer)
-    dialer.open = (address, ...rest) => {
-      const stream = open(address, ...rest)
-      const send = stream.send.bind(stream)
-      stream.send = (frame) => {
-        const body = openFrame(frame)
-        if (body[0] !== FrameType.hello || !addresses.includes(address)) return send(frame)
-        return send(encodeHello({ ...decodeHello(new ByteReader(body, 1)), versionMax: 9 }))
-      }
-      return stream
-    }
-    return dialer
   }
 }
 
@@ -139,24 +113,12 @@ describe('subscribers', () => {
     expect(first?.messages).toEqual([])
   })
 
-  it.each([1, 3])(
-    'are counted once and get each message once when %i nodes use the older protocol version 9',
-    async (olderNodes) => {
-      const { cluster, subscribers, ask } = await start(olderNodes)
-      const [first, ...rest] = await subscribers(4, 'PSUBSCRIBE c*')
-      await cluster.run(Promise.resolve(first?.send('PUNSUBSCRIBE')))
-      const names = Array.from({ length: 20 }, (_, i) => `c${i}`)
-      expect(await ask(...names.map((name) => `PUBLISH ${name} m`))).toEqual(Array(20).fill(':3'))
-      await cluster.time.advance(1000)
-      expect(rest.map(({ messages }) => messages.length)).toEqual([20, 20, 20])
-      expect(await ask(`PUBSUB NUMSUB ${names.join(' ')}`)).toEqual([matching(/upgrade it/)])
-    },
-  )
-
   it('are disconnected when a node has dropped messages', async () => {
-    const { cluster, other, subscribers, ask } = await start(3)
-    const all = await subscribers(120, 'SUBSCRIBE news')
-    await ask(...burst(40))
+    const { cluster, other, subscribers, ask } = await start()
+    const all = await subscribers(2, 'SUBSCRIBE news')
+    cluster.clientHost('other').pause()
+    await ask(...burst(1500))
+    cluster.clientHost('other').resume()
     await cluster.run(Promise.all(all.map(({ closed }) => closed)))
     expect(other.warnings).toEqual([matching(/messages for it may have been lost/)])
   })

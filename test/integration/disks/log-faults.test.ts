@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { connect } from '../../../src/client/connect.ts'
+import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../../src/wire/frames.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { Launched, MAIN } from '../../harness/launch.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
@@ -17,8 +18,8 @@ const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'
 
 const HELLO_FOR_ANOTHER_CLUSTER = encodeHello({
-  versionMin: 1,
-  versionMax: 1,
+  versionMin: PROTOCOL_VERSION_MIN,
+  versionMax: PROTOCOL_VERSION_MAX,
   lane: 'operations',
   session: '1'.repeat(16),
   streamNumber: 1,

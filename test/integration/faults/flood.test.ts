@@ -9,7 +9,13 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { Keepalive } from '../../../src/adapters/grpc/keepalive.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { FrameType, openFrame, sealFrame } from '../../../src/wire/frames.ts'
+import {
+  FrameType,
+  openFrame,
+  PROTOCOL_VERSION_MAX,
+  PROTOCOL_VERSION_MIN,
+  sealFrame,
+} from '../../../src/wire/frames.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
@@ -160,8 +166,8 @@ function data(message: Uint8Array): Buffer {
 
 function helloMessage(session: number): Uint8Array {
   return encodeHello({
-    versionMin: 1,
-    versionMax: 1,
+    versionMin: PROTOCOL_VERSION_MIN,
+    versionMax: PROTOCOL_VERSION_MAX,
     lane: 'operations',
     session: session.toString(16).padStart(16, 'f'),
     streamNumber: 1,

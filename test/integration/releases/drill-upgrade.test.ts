@@ -1,4 +1,4 @@
-/** Tests a rolling upgrade from recent releases while the example shop application is running. */
+/** Tests a rolling upgrade from the previous release while the example shop application is running. */
 
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url'
 import { expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
+import { buildRelease, hasCommit, PREVIOUS_RELEASE } from '../../harness/earlier-release.ts'
 import { Drill } from '../../support/processes/drill.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 import { COLD_CONFIG, ColdEntries } from '../../support/workloads/cold-entries.ts'
@@ -15,20 +15,10 @@ import { OverlappingCalls } from '../../support/workloads/overlapping-calls.ts'
 const PORT = 22_680
 const NODES = ['node1', 'node2', 'node3']
 
-it
-  .runIf(hasCommit(RELEASES.atLevel7))
-  .each([
-    RELEASES.atLevel7,
-    RELEASES.withoutDirectPath,
-    RELEASES.atLevel8,
-    RELEASES.atLevel9,
-    RELEASES.withoutRelays,
-    RELEASES.withoutLargeMessages,
-    RELEASES.last,
-  ])(
-  'an upgrade from %s loses no data, serves the clients of both releases, and leaves all replicas equal',
-  async (release) => {
-    const earlier = buildRelease(release)
+it.runIf(hasCommit(PREVIOUS_RELEASE))(
+  'an upgrade from the previous release loses no data, serves the clients of both releases, and leaves all replicas equal',
+  async () => {
+    const earlier = buildRelease(PREVIOUS_RELEASE)
     const before: { connect: typeof connect } = await import(
       pathToFileURL(join(earlier, 'dist/index.js')).href
     )
@@ -67,14 +57,10 @@ it
       expect(outOfOrder).toEqual([])
       expect(overlapping.answers).toBeGreaterThan(0)
       await drill.succeed('ringcache cluster safe --wait')
-      // Retry `cluster verify`, because the command is refused until the cluster has enabled the features of the new
-      // release.
-      await expect
-        .poll(() => drill.run('ringcache cluster verify'), { interval: 1000 })
-        .toMatchObject({
-          code: 0,
-          stdout: expect.stringMatching(/^no differences in \d{4,} entries of 16 partitions\n$/),
-        })
+      expect(await drill.run('ringcache cluster verify')).toMatchObject({
+        code: 0,
+        stdout: expect.stringMatching(/^no differences in \d{4,} entries of 16 partitions\n$/),
+      })
       expect(await oldCache.increment('steps')).toBe(NODES.length + 1)
       expect(await cold.differences(cache)).toEqual([])
       expect(await drill.customers.lost()).toEqual([])

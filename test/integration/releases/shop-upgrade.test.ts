@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
-import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
+import { buildRelease, hasCommit, PREVIOUS_RELEASE } from '../../harness/earlier-release.ts'
 import { THIS_BUILD } from '../../harness/launch.ts'
 import { accepts } from '../../harness/processes.ts'
 import { launchShop, urlOfShop } from '../../harness/shop-process.ts'
@@ -59,10 +59,10 @@ class Customer {
   }
 }
 
-it.runIf(hasCommit(RELEASES.last))(
+it.runIf(hasCommit(PREVIOUS_RELEASE))(
   'a rolling upgrade under the shop fails no request, loses no cart and shows no old price',
   async () => {
-    const earlier = buildRelease(RELEASES.last)
+    const earlier = buildRelease(PREVIOUS_RELEASE)
     const { regions, replication } = parse(
       readFileSync(join(THIS_BUILD, 'examples/shop/cluster.yaml'), 'utf8'),
     )

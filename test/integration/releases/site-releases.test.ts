@@ -1,5 +1,5 @@
 /**
- * Tests that a site of this build works with a site of an earlier release, because sites are upgraded one at a time.
+ * Tests that a site of this build works with a site of the previous release, because sites are upgraded one at a time.
  */
 
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { pathToFileURL } from 'node:url'
 import { expect, it, onTestFinished } from 'vitest'
 import type { connect } from '../../../src/client/connect.ts'
 import type { synchronizer } from '../../../src/sites/index.ts'
-import { buildRelease, hasCommit, RELEASES } from '../../harness/earlier-release.ts'
+import { buildRelease, hasCommit, PREVIOUS_RELEASE } from '../../harness/earlier-release.ts'
 import { launchCommand, mainOf, THIS_BUILD } from '../../harness/launch.ts'
 import { MixedProcesses } from '../../support/processes/mixed-processes.ts'
 import { PATIENT, PATIENT_COMMAND } from '../../support/runner/patience.ts'
@@ -48,12 +48,12 @@ async function startSite(port: number, release: string) {
   }
 }
 
-it.runIf(hasCommit(RELEASES.atLevel7))(
-  'a site of this build synchronizes with a site of an earlier release, also across restarts',
+it.runIf(hasCommit(PREVIOUS_RELEASE))(
+  'a site of this build synchronizes with a site of the previous release, also across a restart',
   async () => {
     const [eu, us] = await Promise.all([
       startSite(23_150, THIS_BUILD),
-      startSite(23_160, buildRelease(RELEASES.atLevel7)),
+      startSite(23_160, buildRelease(PREVIOUS_RELEASE)),
     ])
     await eu.cache.set('kept', 1)
     expect(await eu.site(`add us ${us.address} --as eu --yes`)).toMatchObject({ code: 0 })
@@ -89,13 +89,5 @@ it.runIf(hasCommit(RELEASES.atLevel7))(
     await exchange()
     expect([await eu.cache.get('kept'), await us.cache.get('kept')]).toEqual([1, 1])
     expect((await eu.site('status')).stdout).not.toContain('EMPTIED')
-
-    // Restart the site `us`, whose earlier release loses its change log in a restart. The site `eu` then cannot know
-    // which changes it has missed, and must empty the affected partitions.
-    await us.restart()
-    await expect.poll(() => eu.cache.has('kept')).toBe(false)
-    expect((await eu.site('status')).stdout).toMatch(
-      /EMPTIED PARTITIONS +CAUSE\nsessions +eu +1 +[a-z-]+: \w+/,
-    )
   },
 )

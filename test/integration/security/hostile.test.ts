@@ -15,6 +15,7 @@ import {
   FrameType,
   openFrame,
   PROTOCOL_VERSION_MAX,
+  PROTOCOL_VERSION_MIN,
   sealFrame,
 } from '../../../src/wire/frames.ts'
 import { decodeError, encodeHello } from '../../../src/wire/handshake.ts'
@@ -90,14 +91,16 @@ describe('a node among hostile clients', () => {
   it('answers an unsupported protocol version with the range of versions that it supports', async () => {
     for (const [min, max] of [
       [PROTOCOL_VERSION_MAX + 1, PROTOCOL_VERSION_MAX + 3],
-      [0, 0],
+      [1, PROTOCOL_VERSION_MIN - 1],
       [65_535, 65_535],
     ] as const) {
       const { call, error } = exchange(client())
       call.write(Buffer.from(hello(1, min, max)))
       expect(await error).toMatchObject({
         code: 'VERSION_MISMATCH',
-        message: expect.stringContaining(`1 to ${PROTOCOL_VERSION_MAX}, the other side ${min} to ${max}`),
+        message: expect.stringContaining(
+          `${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION_MAX}, the other side ${min} to ${max}`,
+        ),
       })
     }
   })
@@ -242,7 +245,7 @@ function unary(client: Client, method: string, message: Buffer): Promise<number>
   })
 }
 
-function hello(n: number, versionMin = 1, versionMax = 1): Uint8Array {
+function hello(n: number, versionMin = PROTOCOL_VERSION_MIN, versionMax = PROTOCOL_VERSION_MAX): Uint8Array {
   return encodeHello({
     versionMin,
     versionMax,

@@ -173,13 +173,6 @@ describe('a placement group', () => {
       expect(await run(cache.mget(KEYS))).toEqual(VALUES)
     },
   )
-
-  it('cannot be changed until all nodes support placement groups', async () => {
-    const { cluster, run } = await openOwnCluster({}, { node: { featureLevels: { min: 1, max: 6 } } })
-    await expect(run(adminOf(cluster).groups.alter('default', { factor: 2 }))).rejects.toMatchObject({
-      code: 'UNSUPPORTED',
-    })
-  })
 })
 
 it('a cluster that grew from one node to three can raise its replication factor', async () => {

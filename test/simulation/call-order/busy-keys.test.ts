@@ -53,12 +53,6 @@ describe('many concurrent calls on one key', () => {
     expect(await cluster.run(first)).toBeUndefined()
     expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
   })
-
-  it('the calls keep their order even on older nodes that do not save read results for retries', async () => {
-    const { cluster, cache } = await timedCluster({ node: { featureLevels: { min: 1, max: 8 } } })
-    const calls = Array.from({ length: 40 }, (_, i) => (i % 2 === 0 ? cache.increment('k') : cache.get('k')))
-    expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
-  })
 })
 
 describe('the error message for an overloaded key', () => {

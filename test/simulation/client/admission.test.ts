@@ -93,20 +93,6 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with the eviction pol
   })
 })
 
-it('a cluster of older nodes (below feature level 7) refuses the newer eviction policies and maxEntryBytes', async () => {
-  const node = { ...NODE, featureLevels: { min: 1, max: 6 } }
-  cluster = await createTestCluster({ node, regions: [{ policy: 's3-fifo', maxEntryBytes: 5000 }] })
-  const { regions } = adminOf(cluster)
-  const first = await cluster.run(regions.get('default'))
-  expect([first?.policy, first?.maxEntryBytes]).toEqual(['lru', undefined])
-  for (const settings of [{ policy: 'w-tinylfu' }, { maxEntryBytes: '8kb' }] as const) {
-    const refusal = { code: 'UNSUPPORTED', message: expect.stringContaining('finish the upgrade') }
-    await expect(cluster.run(regions.alter('default', settings))).rejects.toMatchObject(refusal)
-    await expect(cluster.run(regions.create('other', settings))).rejects.toMatchObject(refusal)
-  }
-  await cluster.run(regions.alter('default', { policy: 'fifo' }))
-})
-
 describe('values larger than maxEntryBytes', () => {
   const start = async (): Promise<Cache> => {
     const regions = [{ sizeBytes: 300_000, maxEntryBytes: 5000 }]

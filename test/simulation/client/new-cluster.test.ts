@@ -5,7 +5,6 @@ import type { Change } from '../../../src/client/watches/watch.ts'
 import type { NodeOptions } from '../../../src/control/node-options.ts'
 import { type CacheError, toCacheError } from '../../../src/kernel/errors.ts'
 import { createTestCluster, memoryStore, TestCluster, type TestNode } from '../../../src/testing/index.ts'
-import { foundedMsOf } from '../../../src/topology/cluster-id.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { isFull, sized } from '../../support/runner/test-size.ts'
 
@@ -375,13 +374,4 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     await run(carts.flush())
     expect(store.rows.get('cart')).toBe(7)
   })
-})
-
-it('a cluster uses the old numbering of fencing tokens if one of its initial nodes runs an older release', async () => {
-  const { cluster, cache, run } = await openOwnCluster(
-    {},
-    { eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) },
-  )
-  expect(foundedMsOf(cluster.nodes[0]?.core?.status().clusterId ?? '')).toBe(0)
-  expect((await run(cache.lock('k'))).fencingToken >> 48n).toBe(1n)
 })

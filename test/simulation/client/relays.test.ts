@@ -6,7 +6,7 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { PeerAccess } from '../../../src/membership/peer-access.ts'
 import { createTestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/index.ts'
-import { FrameType } from '../../../src/wire/frames.ts'
+import { FrameType, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../../src/wire/frames.ts'
 import { decodeError, encodeHello } from '../../../src/wire/handshake.ts'
 import { encodePeerHello } from '../../../src/wire/peers/peer-frames.ts'
 import type { DialOptions, Remote } from '../../../src/wire/transport.ts'
@@ -81,8 +81,8 @@ async function start(options: TestClusterOptions = {}, client: ConnectOptions = 
 function hello(token: string): Uint8Array {
   const client = { clusterId: '', clientName: 'raw', timeoutMs: 1000, token }
   return encodeHello({
-    versionMin: 1,
-    versionMax: 11,
+    versionMin: PROTOCOL_VERSION_MIN,
+    versionMax: PROTOCOL_VERSION_MAX,
     lane: 'operations',
     session: 'ab'.repeat(8),
     streamNumber: 1,
@@ -100,8 +100,8 @@ function peerHello(lane: 'relay' | 'control', nodeId: string, incarnation: strin
     address: '10.0.0.9:1',
   }
   return encodePeerHello({
-    versionMin: 1,
-    versionMax: 11,
+    versionMin: PROTOCOL_VERSION_MIN,
+    versionMax: PROTOCOL_VERSION_MAX,
     ...sender,
     targetNodeId: '',
     targetIncarnation: '',

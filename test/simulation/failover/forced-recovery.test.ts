@@ -159,19 +159,6 @@ describe('a forced recovery', () => {
     expect(core(4).control.topology?.security?.revoked).toHaveLength(1)
   })
 
-  it('works in the middle of an upgrade, but only if all survivors run a release that supports it', async () => {
-    await start({
-      nodes: 5,
-      eachNode: (id) => (id === 'node-1' ? {} : { featureLevels: { min: 1, max: 6 } }),
-    })
-    await lose(3, 4, 5)
-    await expect(force(1)).rejects.toThrow('node-2 runs a release without forced recovery')
-    await lose(2)
-    const { fromMemory } = await force(1)
-    expect(fromMemory).toBeGreaterThan(0)
-    expect(await values()).toContain('a')
-  })
-
   it("leaves two separate clusters if the replacement nodes do not know the surviving node's address", async () => {
     await start()
     cluster.startNode(cluster.addNode())

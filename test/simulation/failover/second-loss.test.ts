@@ -81,19 +81,13 @@ describe('when a partition loses all its replicas for the second time', () => {
     expect(await read()).toEqual(all(1))
   })
 
-  it.each([8, 9])(
-    'the same snapshots are restored after every further crash (feature level %i)',
-    async (max) => {
-      const { nodes, crash, read } = await startWithSnapshots({
-        replicationFactor: 1,
-        featureLevels: { min: 1, max },
-      })
-      for (let i = 0; i < 5; i++) {
-        await crash(nodes)
-        expect(await read()).toEqual(all(1))
-      }
-    },
-  )
+  it('the same snapshots are restored after every further crash', async () => {
+    const { nodes, crash, read } = await startWithSnapshots({ replicationFactor: 1 })
+    for (let i = 0; i < 5; i++) {
+      await crash(nodes)
+      expect(await read()).toEqual(all(1))
+    }
+  })
 
   it('an older snapshot is used if the snapshot of the first recovery is unavailable', async () => {
     const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 3 })

@@ -1,7 +1,7 @@
 /**
- * Tests a cluster that mixes nodes of two releases: an earlier release that supports only feature level 1, and the
- * current release. Nodes switch releases in any order, die, and are cut off from each other. These invariants are
- * checked after every event:
+ * Tests a cluster that mixes nodes of two releases: the previous release, and this one, which adds a feature level.
+ * Nodes switch releases in any order, die, and are cut off from each other. These invariants are checked after
+ * every event:
  *
  * 1. No node has received a message that its release cannot read.
  * 2. The feature level of the topology never falls.
@@ -20,7 +20,7 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import { createTestCluster, TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { levelOf } from '../../../src/topology/feature-levels/features.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { FIRST_LEVEL, type LevelRange, SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
+import { type LevelRange, SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { decodeControl } from '../../../src/wire/peers/control-frames.ts'
 import { isFull, sized } from '../../support/runner/test-size.ts'
 import { unhealed } from '../harness/healing.ts'
@@ -32,6 +32,8 @@ const STEPS = 14
  * node to announce support for the new level.
  */
 const SETTLE_MS = 15_000
+/** The feature levels that version 1.5.0 announces. */
+const PREVIOUS: LevelRange = { min: 1, max: SUPPORTED_LEVELS.min }
 
 let running: TestCluster | undefined
 
@@ -51,9 +53,9 @@ class Releases {
   /** The feature levels that each process supports, keyed by its incarnation. */
   readonly #levels = new Map<string, LevelRange>()
   readonly #running = new Map<string, LevelRange>()
-  #next: LevelRange = FIRST_LEVEL
+  #next: LevelRange = PREVIOUS
   #epoch = 0
-  #level = 1
+  #level = PREVIOUS.max
 
   constructor(seed: number) {
     const next = (): LevelRange => this.#next
@@ -91,7 +93,7 @@ class Releases {
   static async upgraded(seed: number): Promise<Releases> {
     const releases = new Releases(seed)
     const { cluster, nodes } = releases
-    for (const node of nodes) releases.start(node, FIRST_LEVEL)
+    for (const node of nodes) releases.start(node, PREVIOUS)
     await cluster.waitFor(() => cluster.isServing())
     for (const node of nodes) {
       cluster.killNode(node)
@@ -131,7 +133,7 @@ class Releases {
     this.#epoch = topology.epoch
     this.#level = level
     for (const { nodeId, incarnation, state } of topology.nodes) {
-      const { max } = this.#levels.get(incarnation) ?? FIRST_LEVEL
+      const { max } = this.#levels.get(incarnation) ?? PREVIOUS
       if (state !== 'gone' && max < level)
         this.violations.add(`${nodeId} is a member at level ${level}, and supports ${max}`)
     }
@@ -161,7 +163,7 @@ async function disturb(releases: Releases, random: SeededRandom): Promise<void> 
       // The chance that a node restarts with the current release grows with each step.
       const isUpgraded = uniform(random) < 0.3 + step / STEPS
       const disk = uniform(random) < 0.1 ? 'empty' : 'kept'
-      releases.start(node, isUpgraded ? SUPPORTED_LEVELS : FIRST_LEVEL, disk)
+      releases.start(node, isUpgraded ? SUPPORTED_LEVELS : PREVIOUS, disk)
     }
     await time.advance(integerBetween(random, 0, uniform(random) < 0.3 ? SETTLE_MS : 3000))
   }
@@ -174,7 +176,7 @@ describe('a cluster of two releases', () => {
       const releases = new Releases(seed)
       const { cluster, nodes } = releases
       const random = new SeededRandom(seed)
-      for (const node of nodes) releases.start(node, FIRST_LEVEL)
+      for (const node of nodes) releases.start(node, PREVIOUS)
       await cluster.waitFor(() => cluster.isServing())
       await disturb(releases, random)
       for (const node of nodes) {
@@ -191,7 +193,7 @@ describe('a cluster of two releases', () => {
   it('keeps every acknowledged write and fails no call during a graceful rolling upgrade', async () => {
     const releases = new Releases(1)
     const { cluster, nodes } = releases
-    for (const node of nodes) releases.start(node, FIRST_LEVEL)
+    for (const node of nodes) releases.start(node, PREVIOUS)
     await cluster.waitFor(() => cluster.isServing())
     const cache = await cluster.connect({ timeout: 5000 })
     const newest = new Map<string, Version>()
@@ -201,7 +203,7 @@ describe('a cluster of two releases', () => {
     })()
     for (const node of nodes) {
       await cluster.run(cluster.stopNode(node))
-      expect(releases.level).toBe(1)
+      expect(releases.level).toBe(PREVIOUS.max)
       releases.start(node, SUPPORTED_LEVELS)
       await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
     }
@@ -218,7 +220,7 @@ describe('a cluster of two releases', () => {
   it('does not raise its feature level while the rebalance is paused or one node is down', async () => {
     const releases = new Releases(1)
     const { cluster, nodes } = releases
-    for (const node of nodes) releases.start(node, FIRST_LEVEL)
+    for (const node of nodes) releases.start(node, PREVIOUS)
     await cluster.waitFor(() => cluster.isServing())
     const desk = nodes[0]?.core?.admin
     await cluster.run(desk?.propose([{ kind: 'RingPaused', paused: true }]) ?? Promise.reject())
@@ -228,12 +230,12 @@ describe('a cluster of two releases', () => {
       await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
     }
     await cluster.time.advance(SETTLE_MS)
-    expect(releases.level).toBe(1)
+    expect(releases.level).toBe(PREVIOUS.max)
     const [first, , last] = nodes as [TestNode, TestNode, TestNode]
     cluster.killNode(last)
     await cluster.run(first.core?.admin.propose([{ kind: 'RingPaused', paused: false }]) ?? Promise.reject())
     await cluster.time.advance(SETTLE_MS)
-    expect(releases.level).toBe(1)
+    expect(releases.level).toBe(PREVIOUS.max)
     releases.start(last, SUPPORTED_LEVELS)
     await cluster.waitFor(() => releases.level === SUPPORTED_LEVELS.max, SETTLE_MS)
   })
@@ -255,7 +257,7 @@ describe('a cluster of two releases', () => {
       network.cut(driver.host.name, other.host.name)
       network.cut(other.host.name, driver.host.name)
       cluster.killNode(back)
-      releases.start(back, FIRST_LEVEL)
+      releases.start(back, PREVIOUS)
       await time.advance(1000)
       network.heal(driver.host.name, other.host.name)
       network.heal(other.host.name, driver.host.name)
@@ -281,21 +283,28 @@ describe('a cluster of two releases', () => {
     expect(releases.level).toBe(SUPPORTED_LEVELS.max)
     const last = nodes[2] as TestNode
     cluster.killNode(last)
-    releases.start(last, FIRST_LEVEL)
+    releases.start(last, PREVIOUS)
     await cluster.time.advance(5000)
-    expect(last.core?.failure?.message).toMatch(/supports 1 at most: upgrade ringcache on node-3/)
+    expect(last.core?.failure?.message).toMatch(
+      `supports ${PREVIOUS.max} at most: upgrade ringcache on node-3`,
+    )
     cluster.killNode(last)
-    releases.start(last, FIRST_LEVEL, 'empty')
+    releases.start(last, PREVIOUS, 'empty')
     await cluster.time.advance(5000)
     expect(last.core?.status()).toMatchObject({ state: 'starting' })
     const reasons = [...releases.reasons].filter((reason) => !reason.includes('is still opening its data'))
     expect(reasons).toEqual([
       expect.stringContaining(
-        `feature level ${SUPPORTED_LEVELS.max}, node-3 supports 1 at most: upgrade ringcache on node-3`,
+        `feature level ${SUPPORTED_LEVELS.max}, node-3 supports ${PREVIOUS.max} at most: upgrade ringcache on node-3`,
       ),
     ])
     expect([...releases.violations]).toEqual([])
   })
+})
+
+it('a test cluster refuses to act as a release before the previous one', () => {
+  const featureLevels = { min: 1, max: PREVIOUS.max - 1 }
+  expect(() => new TestCluster({ node: { featureLevels } })).toThrow(`at least ${PREVIOUS.max}`)
 })
 
 it('a new cluster starts at the highest feature level that all its founding nodes support', async () => {

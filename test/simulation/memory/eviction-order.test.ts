@@ -252,24 +252,20 @@ describe('reports of reads', () => {
   })
 
   it.for([
-    ['lru', 10, 2],
-    ['fifo', 10, 0],
-    ['lru', 9, 0],
-  ] as const)(
-    'of a %s region at feature level %d take %d frames, and none while nobody reads',
-    async ([policy, max, frames]) => {
-      const node = { partitionCount: 1, featureLevels: { min: 1, max } }
-      const cluster = await ScriptedCluster.start({ regions: [{ name: 'default', policy }], node })
-      await cluster.fill(keysOf(100), 1)
-      await cluster.time.advance(10_000)
-      for (let round = 0; round < 5; round++) {
-        await cluster.run(cluster.cache.mget(keysOf(50)))
-        await cluster.time.advance(150)
-      }
-      await cluster.time.advance(10_000)
-      expect(cluster.delivered(FrameType.uses)).toBe(frames)
-    },
-  )
+    ['lru', 2],
+    ['fifo', 0],
+  ] as const)('of a %s region take %d frames, and none while nobody reads', async ([policy, frames]) => {
+    const node = { partitionCount: 1 }
+    const cluster = await ScriptedCluster.start({ regions: [{ name: 'default', policy }], node })
+    await cluster.fill(keysOf(100), 1)
+    await cluster.time.advance(10_000)
+    for (let round = 0; round < 5; round++) {
+      await cluster.run(cluster.cache.mget(keysOf(50)))
+      await cluster.time.advance(150)
+    }
+    await cluster.time.advance(10_000)
+    expect(cluster.delivered(FrameType.uses)).toBe(frames)
+  })
 })
 
 describe('a full region', () => {

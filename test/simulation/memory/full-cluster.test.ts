@@ -19,7 +19,6 @@ import {
   type TestNode,
 } from '../../../src/testing/test-cluster.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { FrameType } from '../../../src/wire/frames.ts'
 
 const MIB = 1024 * 1024
 const PAGE = new Uint8Array(16_000)
@@ -157,15 +156,6 @@ describe('a full cluster', () => {
     await writeUntilBalanced()
     await write(150)
     await expectKept(300)
-  })
-
-  it('keeps its budgeted region and its newest entries if one node does not support memory quotas', async () => {
-    await start({ eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) })
-    const types = new Set<number | undefined>()
-    cluster.network.onDelivery = (_from, _to, body) => types.add(body[0])
-    await write(1000)
-    await expectKept(300)
-    expect([types.has(FrameType.ack), types.has(FrameType.memoryQuota)]).toEqual([true, false])
   })
 })
 

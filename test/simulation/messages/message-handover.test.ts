@@ -88,14 +88,6 @@ it('a subscriber whose connection breaks before the end of the term arrives has 
   expect(seen).toEqual(['missed'])
 })
 
-it('a handover gives a gap while the cluster may have nodes of an earlier release', async () => {
-  const { cluster, subscribe } = await start({ featureLevels: { min: 1, max: 9 } })
-  const seen = await subscribe('reader')
-  await cluster.move(cluster.replicas()[1])
-  await cluster.time.advance(500)
-  expect(seen).toEqual(['missed'])
-})
-
 describe('large messages', () => {
   const large = (byte: number, length = MESSAGE_BYTES_MAX) => Buffer.alloc(length, byte)
 

@@ -167,14 +167,6 @@ describe('a clear', () => {
     expect(await run(cache.keys('*'))).toEqual(['{a}2'])
     await cluster.waitFor(() => stored()[0] === 1)
   })
-
-  it('is applied in a single step while the cluster may have nodes of an earlier release', async () => {
-    const cache = await start({ node: { featureLevels: { min: 1, max: 7 } } })
-    await fill(cache, 600)
-    const most = trackEntriesPerTurn()
-    expect(await run(cache.clear())).toBe(600)
-    expect(most()).toBe(600)
-  })
 })
 
 it('dropping a region removes only a limited number of entries per event-loop turn', async () => {

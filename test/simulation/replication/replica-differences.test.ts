@@ -269,11 +269,10 @@ describe('cluster verify', () => {
   })
 
   it.each([
-    ['short slices while calls arrive', 10, true, 20],
-    ['long slices on an idle cluster', 10, false, 3],
-    ['long slices while a node may be of an earlier release', 9, true, 3],
-  ])('compares in %s', async (_, max, hasCalls, slices) => {
-    const [primary] = await start({ featureLevels: { min: 1, max } })
+    ['short slices while calls arrive', true, 20],
+    ['long slices on an idle cluster', false, 3],
+  ])('compares in %s', async (_, hasCalls, slices) => {
+    const [primary] = await start()
     await cluster.fill(keysOf(2500, 'more'), 1, { durability: 'all' })
     await cluster.time.advance(1000)
     if (hasCalls) await cluster.read(KEYS)
@@ -284,11 +283,6 @@ describe('cluster verify', () => {
   it('says that partitions with one replica were not compared', async () => {
     await start({ replicationFactor: 1 })
     expect(await verified()).toMatchObject({ single: 1 })
-  })
-
-  it('is refused until all nodes are upgraded', async () => {
-    await start({ featureLevels: { min: 1, max: 7 } })
-    await expect(verified()).rejects.toMatchObject({ code: 'UNSUPPORTED' })
   })
 
   it('finds an entry that differs only in its expiry', async () => {

@@ -26,8 +26,8 @@ const DISTURBANCES = {
 describe.each(Object.entries(DISTURBANCES))(
   'client sessions when %s happens repeatedly',
   (_name, disturb) => {
-    async function start(everyMs: number, level = 9) {
-      const bench = await ClusterBench.start({ node: { featureLevels: { min: 1, max: level } } })
+    async function start(everyMs: number) {
+      const bench = await ClusterBench.start()
       const { cluster } = bench
       onTestFinished(() => cluster.close())
       const client = await bench.client(0)
@@ -53,11 +53,6 @@ describe.each(Object.entries(DISTURBANCES))(
         expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
       },
     )
-
-    it('sessions do not expire below feature level 9, where nodes do not exchange session idle times', async () => {
-      const sessionsAt = await start(17_000, 8)
-      expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
-    })
   },
 )
 

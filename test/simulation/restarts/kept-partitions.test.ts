@@ -168,14 +168,6 @@ describe('stopping a full node that holds the only copy of some partitions', () 
     await start(cluster, stopped)
     expect(await read()).toEqual(ALL)
   })
-
-  it('the stop reports an error if the cluster still has nodes of an earlier release', async () => {
-    const { cluster, read, nodes } = await full({ featureLevels: { min: 1, max: 8 } })
-    const error = await cluster.run(cluster.stopNode(nodes[0]))
-    expect(error?.message).toMatch(/no other node has room.*back within 10 s.*all nodes are upgraded/)
-    await start(cluster, nodes[0])
-    expect(await read()).toEqual(ALL)
-  })
 })
 
 it.each(sized([4], [3, 4, 8, 10, 14, 17, 19, 20, 24]))(

@@ -6,7 +6,6 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { NodeOptions } from '../../../src/control/node-options.ts'
-import { STOPPING_TOPIC } from '../../../src/control/node-phases.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { createTestCluster, TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
@@ -98,16 +97,6 @@ describe('when some nodes stop while the cluster keeps running', () => {
     const [first, ...others] = cluster.nodes as [TestNode, ...TestNode[]]
     for (const { nodeId } of others) cluster.network.cut(first.nodeId, nodeId)
     expect((await cluster.run(cluster.stopNode(first)))?.message).toMatch(/not handed over in time/)
-  })
-
-  it('a node does not wait for a handover if the coordinator runs an earlier release', async () => {
-    const { cluster, cache } = await filled(3, { replicationFactor: 1, featureLevels: { min: 1, max: 8 } })
-    const [coordinator, , last] = cluster.nodes as [TestNode, TestNode, TestNode]
-    coordinator.core?.control.calls.serve(STOPPING_TOPIC, async () => ({ isStopping: false }))
-    const error = await cluster.run(cluster.stopNode(last), 3000)
-    expect(error?.message).toMatch(/node-1 coordinates and runs an earlier release/)
-    cluster.startNode(last)
-    expect(await read(cluster, cache)).toEqual(ALL)
   })
 
   it('a node without snapshots hands nothing over', async () => {

@@ -3,7 +3,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { AccessAdmin } from '../../../src/node/admin/access-admin.ts'
 import { ClusterSecurity } from '../../../src/node/backup/security-target.ts'
-import type { Identity } from '../../../src/security/identity.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import type { AccessRuleMessage, ChangeAccessRequest } from '../../../src/wire/services/admin.ts'
 import { GuardedCluster, rule } from '../../support/clusters/guarded-cluster.ts'
@@ -157,34 +156,6 @@ describe('access rules', () => {
     await run(Promise.all(workers))
     expect(wrong).toEqual([])
     expect(Math.min(counts.allowed, counts.refused)).toBeGreaterThan(100)
-  })
-})
-
-describe('while a node runs an earlier release', () => {
-  it('access rules and role-restricted entries are refused with UNSUPPORTED', async () => {
-    const identify = (): Identity => ({ name: 'ops', roles: ['admin'], proof: 'token' })
-    const cluster = await createTestCluster({
-      seed: 37,
-      node: { featureLevels: { min: 1, max: 4 } },
-      authenticator: { identify },
-    })
-    try {
-      const cache = await cluster.connect()
-      const reserved = cluster.run(cache.set('k', 1, { accessControl: { roles: ['web'] } }))
-      await expect(reserved).rejects.toMatchObject({ code: 'UNSUPPORTED' })
-      const core = cluster.nodes[0]?.core
-      if (core === undefined) throw new Error('a node is down')
-      const admin = new AccessAdmin({
-        control: core.admin,
-        accessTable: () => core.dataPlane?.access,
-        requiresAuthentication: () => core.callers.requiresAuthentication,
-      })
-      const given = { pattern: '*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
-      const changed = cluster.run(admin.changeAccess({ action: 'ALLOW', rule: given, open: false }))
-      await expect(changed).rejects.toMatchObject({ code: 'UNSUPPORTED' })
-    } finally {
-      cluster.close()
-    }
   })
 })
 

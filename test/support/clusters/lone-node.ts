@@ -12,7 +12,12 @@ import { NodeCore, type NodePorts } from '../../../src/node/node-core.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
+import {
+  FRAME_HEADROOM,
+  FrameType,
+  PROTOCOL_VERSION_MAX,
+  PROTOCOL_VERSION_MIN,
+} from '../../../src/wire/frames.ts'
 import { encodeControl } from '../../../src/wire/peers/control-frames.ts'
 import { encodePeerHello, type PeerHello } from '../../../src/wire/peers/peer-frames.ts'
 import type { Lane, Remote } from '../../../src/wire/transport.ts'
@@ -147,8 +152,8 @@ export class LoneNode {
 
   #helloFields(lane: Lane, targetIncarnation: string): PeerHello {
     return {
-      versionMin: 1,
-      versionMax: 1,
+      versionMin: PROTOCOL_VERSION_MIN,
+      versionMax: PROTOCOL_VERSION_MAX,
       clusterName: 'ringcache',
       clusterId: this.topology.clusterId,
       nodeId: 'a',

@@ -6,7 +6,13 @@
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { encodeKey } from '../../../src/kernel/key.ts'
-import { beginFrame, FrameType, finishFrame } from '../../../src/wire/frames.ts'
+import {
+  beginFrame,
+  FrameType,
+  finishFrame,
+  PROTOCOL_VERSION_MAX,
+  PROTOCOL_VERSION_MIN,
+} from '../../../src/wire/frames.ts'
 import { decodeError, decodeWelcome, encodeHello, type Welcome } from '../../../src/wire/handshake.ts'
 import {
   beginRequest,
@@ -84,8 +90,8 @@ export class RawClient {
     )
     this.#stream.send(
       encodeHello({
-        versionMin: 1,
-        versionMax: 1,
+        versionMin: PROTOCOL_VERSION_MIN,
+        versionMax: PROTOCOL_VERSION_MAX,
         lane,
         session,
         streamNumber,

@@ -6,7 +6,13 @@
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { integerBetween, type Random, uniform } from '../../../src/kernel/random.ts'
 import { writeAtomicCheck } from '../../../src/wire/atomic.ts'
-import { beginFrame, FRAME_HEADROOM, FrameType, PROTOCOL_VERSION_MAX } from '../../../src/wire/frames.ts'
+import {
+  beginFrame,
+  FRAME_HEADROOM,
+  FrameType,
+  PROTOCOL_VERSION_MAX,
+  PROTOCOL_VERSION_MIN,
+} from '../../../src/wire/frames.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { specOf } from '../../../src/wire/operation-specs.ts'
 import {
@@ -422,7 +428,7 @@ export function helloBody(
   token = '',
 ): Uint8Array {
   return encodeHello({
-    versionMin: 1,
+    versionMin: PROTOCOL_VERSION_MIN,
     versionMax: PROTOCOL_VERSION_MAX,
     lane,
     session,

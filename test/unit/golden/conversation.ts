@@ -14,9 +14,16 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import type { Epoch, NodeId, PartitionEpoch, RegionId } from '../../../src/kernel/ids.ts'
 import { EffectKind } from '../../../src/replication/log/effects.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
-import type { RegionSettings } from '../../../src/topology/region-settings.ts'
-import type { PartitionRecord, Topology } from '../../../src/topology/topology.ts'
-import { FRAME_HEADROOM, FrameType, joinFrame, openFrame } from '../../../src/wire/frames.ts'
+import { NO_SITES } from '../../../src/topology/sites.ts'
+import type { PartitionRecord, RegionRecord, Topology } from '../../../src/topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
+import {
+  FRAME_HEADROOM,
+  FrameType,
+  joinFrame,
+  openFrame,
+  PROTOCOL_VERSION_MIN,
+} from '../../../src/wire/frames.ts'
 import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
 import { LoopbackNetwork } from '../../../src/wire/loopback.ts'
 import { encodeControl } from '../../../src/wire/peers/control-frames.ts'
@@ -64,10 +71,10 @@ const PIECE_HEAD_BYTES = 32
 export async function openNode(
   leader: number,
   peer: number,
-  featureLevel = 1,
-  settings: Partial<RegionSettings> = {},
+  settings: Partial<RegionRecord> = {},
+  featureLevel: number = SUPPORTED_LEVELS.min,
 ): Promise<{ node: LoneNode; topology: Topology }> {
-  const node = await LoneNode.open({ partitionCount: PARTITIONS })
+  const node = await LoneNode.open({ partitionCount: PARTITIONS, mediumBytesMax: LARGE.length / 2 })
   const region = { ...DEFAULT_REGION, group: 'default', durability: 'one' } as const
   const partition = (inSync: readonly number[], learners: readonly number[]): PartitionRecord => ({
     partitionEpoch: 1 as PartitionEpoch,
@@ -79,7 +86,7 @@ export async function openNode(
   })
   const topology: Topology = {
     ...node.topology,
-    ...(featureLevel > 1 ? { featureLevel } : {}),
+    featureLevel,
     voters: [{ nodeId: 'c' as NodeId, diskId: '', address: ADDRESS_C }],
     regions: [
       { ...region, ...settings, regionId: 0 as RegionId },
@@ -281,24 +288,35 @@ const NAMES: ReadonlyMap<number, string> = new Map<number, string>([
   [FrameType.message, 'MESSAGE'],
 ])
 
-export const conversationSamples = (): Promise<Sample[]> => recordConversation(steps, 1)
+export const conversationSamples = (): Promise<Sample[]> => recordConversation(steps)
 /** Returns the samples of the frames that protocol version 2 and feature level 3 add. */
-export const loadingSamples = (): Promise<Sample[]> => recordConversation(loadingSteps, 3)
+export const loadingSamples = (): Promise<Sample[]> => recordConversation(loadingSteps)
+/** Returns the samples of tag invalidations in a region with sites, where each partition logs them. */
+export async function siteTagSamples(): Promise<Sample[]> {
+  const members = ['eu', 'us'].map((name, i) => ({
+    id: i + 1,
+    name,
+    clusterId: `e${i}`,
+    address: `${name}:7401`,
+  }))
+  const sites = { ...NO_SITES, site: 'eu', members, version: 2 }
+  const samples = await recordConversation(loadingSteps, {}, { sites })
+  return samples.filter(({ name }) => /^(RE\w+ invalidateTags|log batch|SYNC_BEGIN)/.test(name))
+}
 /** Returns the samples of the publish/subscribe frames, which protocol version 4 adds. */
-export const messageSamples = (): Promise<Sample[]> => recordConversation(messageSteps, 3)
+export const messageSamples = (): Promise<Sample[]> => recordConversation(messageSteps)
 
 /**
- * Runs the steps on a client, and returns the exchanged frames as samples. Below feature level 7, the client uses
- * protocol version 6.
+ * Runs the steps on a client, and returns the exchanged frames as samples. By default, the feature level and
+ * the protocol version are those of the previous release.
  */
 export async function recordConversation(
   make: (client: CacheClient, ear: FrameRecorder) => Step[],
-  featureLevel: number,
   options: ConnectOptions = {},
-  region: Partial<RegionSettings> = {},
-  version: number = Math.max(6, featureLevel),
+  region: Partial<RegionRecord> = {},
+  { featureLevel = SUPPORTED_LEVELS.min, version = PROTOCOL_VERSION_MIN } = {},
 ): Promise<Sample[]> {
-  const { node, topology } = await openNode(1, 2, featureLevel, region)
+  const { node, topology } = await openNode(1, 2, region, featureLevel)
   const { time, core } = node
   new Voter(node)
   await time.advance(BEGIN_MS - time.monotonicMs())
@@ -313,10 +331,9 @@ export async function recordConversation(
   const client: CacheClient = await time.until(openClient(ports, settings))
   const samples: Sample[] = []
 
-  const isWhole = (type: number): boolean => type === FrameType.response && featureLevel > 1
   /**
    * Runs one step and records its frames. A step can produce several frames of one type, because a delayed result
-   * arrives in a separate frame. Normally only the longest frame of each type is recorded.
+   * arrives in a separate frame. Of frames other than RESPONSE, only the longest of each type is recorded.
    */
   const hear = async (name: string, what: () => Promise<unknown>): Promise<void> => {
     ear.received = []
@@ -325,7 +342,7 @@ export async function recordConversation(
     for (const [type, label] of NAMES) {
       const bodies = ear.received.filter((one) => one[0] === type).sort((a, b) => b.length - a.length)
       if (type === FrameType.response && STEPS_WITH_UNRECORDED_RESPONSE.has(name)) continue
-      for (const [i, body] of bodies.slice(0, isWhole(type) ? undefined : 1).entries())
+      for (const [i, body] of bodies.slice(0, type === FrameType.response ? undefined : 1).entries())
         samples.push({
           name: `${label} ${name}${i === 0 ? '' : ` ${i + 1}`}`.trim(),
           bytes: withoutCounts(body),

@@ -3,7 +3,8 @@
  * sorted by name. The bytes are written in hexadecimal, or as a JSON string if they are printable. A long sample is
  * recorded as its first bytes, its length and its SHA-256.
  *
- * Never change an existing line. Data in that format is stored on disks, and other releases send it.
+ * Never change the line of a stored format, because disks hold such data. The lines of frames are what the previous
+ * release sends, and change only when `PROTOCOL_VERSION_MIN` or the lowest feature level rises.
  */
 
 import { createHash } from 'node:crypto'

@@ -21,7 +21,14 @@ import {
 import { Status } from '../../../src/wire/results.ts'
 import { stageBody } from '../../support/protocol/stage-body.ts'
 import { clearSamples } from './clear-samples.ts'
-import { conversationSamples, LARGE, loadingSamples, messageSamples, openNode } from './conversation.ts'
+import {
+  conversationSamples,
+  LARGE,
+  loadingSamples,
+  messageSamples,
+  openNode,
+  siteTagSamples,
+} from './conversation.ts'
 import { encryptionSamples } from './encryption-samples.ts'
 import { bytesOf, describeBytes, readGolden, type Sample } from './golden-file.ts'
 import { lockSamples } from './lock-samples.ts'
@@ -53,6 +60,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'conversation.txt': conversationSamples,
   'topology.txt': topologySamples,
   'loading.txt': loadingSamples,
+  'site-tags.txt': siteTagSamples,
   'messages.txt': messageSamples,
   'topology-changes.txt': partitionChangeSamples,
   'locks.txt': lockSamples,
@@ -85,7 +93,6 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
  * file must still be readable.
  */
 const EXTENDED: Readonly<Record<string, string>> = {
-  'loading.txt': 'tag-ends.txt',
   'snapshots-2.txt': 'tag-ends.txt',
 }
 
@@ -120,6 +127,7 @@ describe('the golden files', () => {
     ...bodies('frames.txt'),
     ...bodies('conversation.txt'),
     ...bodies('loading.txt'),
+    ...bodies('site-tags.txt'),
     ...bodies('messages.txt'),
     ...bodies('topology-changes.txt'),
     ...bodies('near.txt'),

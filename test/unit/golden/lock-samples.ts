@@ -5,7 +5,7 @@ import type { Lock } from '../../../src/client/locks/lock.ts'
 import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
-export const lockSamples = (): Promise<Sample[]> => recordConversation(steps, 5)
+export const lockSamples = (): Promise<Sample[]> => recordConversation(steps)
 
 function steps(client: CacheClient): Step[] {
   const key = keyIn(0, 'lock')

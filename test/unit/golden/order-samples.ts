@@ -8,27 +8,21 @@ import type { Sample } from './golden-file.ts'
 
 export async function orderSamples(): Promise<Sample[]> {
   const key = keyIn(0, 'key')
-  const samples = await recordConversation(
-    (client) => [
-      [
-        'follows a delete of nothing',
-        () => Promise.all([client.delete(key), client.set(key, 'a'), client.get(key)]),
-      ],
-      [
-        'follows a write that was aborted',
-        () => {
-          const caller = new AbortController()
-          const calls = [client.set(key, 'b', { signal: caller.signal }), client.set(key, 'c')]
-          caller.abort()
-          return Promise.allSettled(calls)
-        },
-      ],
+  const samples = await recordConversation((client) => [
+    [
+      'follows a delete of nothing',
+      () => Promise.all([client.delete(key), client.set(key, 'a'), client.get(key)]),
     ],
-    7,
-    {},
-    {},
-    9,
-  )
+    [
+      'follows a write that was aborted',
+      () => {
+        const caller = new AbortController()
+        const calls = [client.set(key, 'b', { signal: caller.signal }), client.set(key, 'c')]
+        caller.abort()
+        return Promise.allSettled(calls)
+      },
+    ],
+  ])
   return [...samples.filter(({ name }) => /^(REQUEST|RESPONSE) follows/.test(name)), ...refusingSamples()]
 }
 

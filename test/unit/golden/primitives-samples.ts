@@ -10,11 +10,11 @@ import type { Sample } from './golden-file.ts'
 
 /** Returns the samples of the operations that protocol version 4 adds. */
 export const primitivesSamples = async (): Promise<Sample[]> =>
-  (await recordConversation(steps, 5)).filter(({ name }) => /^(REQUEST|RESPONSE|log|SYNC_RANGE)/.test(name))
+  (await recordConversation(steps)).filter(({ name }) => /^(REQUEST|RESPONSE|log|SYNC_RANGE)/.test(name))
 
 /** Returns the samples of atomic groups that contain a rate limit. */
 export const limitedGroupSamples = async (): Promise<Sample[]> =>
-  (await recordConversation(groupSteps, 5)).filter(({ name }) =>
+  (await recordConversation(groupSteps)).filter(({ name }) =>
     /^(REQUEST|RESPONSE) atomic|^log batch/.test(name),
   )
 

@@ -6,7 +6,7 @@ import { keyIn, LARGE, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export const rewriteSamples = async (): Promise<Sample[]> =>
-  (await recordConversation(steps, 6, { encryption: { keys: keysText('one'), enabled: false } })).filter(
+  (await recordConversation(steps, { encryption: { keys: keysText('one'), enabled: false } })).filter(
     ({ name }) => /^(REQUEST|RESPONSE) reencrypt|^log/.test(name),
   )
 

@@ -18,7 +18,7 @@ import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export async function searchSamples(): Promise<Sample[]> {
-  return [...(await recordConversation(steps, 7)), prefixSample(), ...invalidationStampSamples()]
+  return [...(await recordConversation(steps)), prefixSample(), ...invalidationStampSamples()]
 }
 
 function steps(client: CacheClient): Step[] {

@@ -4,7 +4,7 @@
 
 import { writeEffectHead, writeNote } from '../../../src/features/sites/site-notes.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
-import { Effect, EffectKind, readEffect } from '../../../src/replication/log/effects.ts'
+import { Effect, EffectKind, readEffect, writeInvalidation } from '../../../src/replication/log/effects.ts'
 import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
 import type { Layout } from '../../../src/wire/layouts.ts'
 import { beginRequest, Flag, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'
@@ -163,7 +163,18 @@ function requests(): Sample[] {
     ...plain.map((name) => request(name, 0, [4, 5, 7])),
     request('importUploaded', 0, [4, 5, 1, 0x6b, 8], [6]),
     request('invalidateAnnounced', Flag.tags, [4, 1, 7, 5, 500, 1, 1, 0x74]),
+    invalidateRequest(),
   ]
+}
+
+/** A client sends INVALIDATE to each partition if it does not know yet that the region has sites. */
+function invalidateRequest(): Sample {
+  const w = new ByteWriter(64)
+  beginRequest(w, 0, 0, 7)
+  writeOperationStart(w, Opcode.invalidate, Flag.tags, 0)
+  for (const number of [0, 1, 0, 7, 0, 1]) w.varint(number)
+  w.text('news')
+  return { name: 'REQUEST invalidate', bytes: w.toBytes().subarray(FRAME_HEADROOM) }
 }
 
 function notedEffect(): Sample {
@@ -190,7 +201,10 @@ function notedEffect(): Sample {
 function logRecords(): Sample[] {
   const plain = new ByteWriter(16)
   writeEffectHead(plain, EffectKind.unchanged, 4, bytes('key'))
-  return Object.entries({ note: notedEffect().bytes, unchanged: plain.toBytes() }).map(([name, effect]) => {
+  const tag = new ByteWriter(32)
+  writeInvalidation(tag, EffectKind.tagInvalidated, undefined, 4, bytes('news'), timeMs, 500, 8)
+  const effects = { note: notedEffect().bytes, unchanged: plain.toBytes(), tagInvalidated: tag.toBytes() }
+  return Object.entries(effects).map(([name, effect]) => {
     const w = new ByteWriter(64)
     w.varint(0)
     w.varint(1)

@@ -17,13 +17,13 @@ import type { Sample } from './golden-file.ts'
 
 export async function storeSamples(): Promise<Sample[]> {
   const region = { write: 'behind', ttlMs: 60_000, maxPendingBytes: 1_000_000 } as const
-  return [...(await recordConversation(steps, 7, {}, region)), pageSample()]
+  return [...(await recordConversation(steps, {}, region)), pageSample()]
 }
 
 /** Returns the samples of the operations on table rows, which protocol version 8 adds. */
 export async function tableSamples(): Promise<Sample[]> {
   const talk = (write: 'behind' | 'through', make: typeof steps): Promise<Sample[]> =>
-    recordConversation(make, 7, {}, { write, ttlMs: 60_000, maxPendingBytes: 1_000_000 }, 8)
+    recordConversation(make, {}, { write, ttlMs: 60_000, maxPendingBytes: 1_000_000 })
   const behind = (await talk('behind', amendSteps)).filter(({ name }) => /amend|note|^log/.test(name))
   return [...behind, ...(await talk('through', settleSteps)).filter(({ name }) => name.includes('row'))]
 }

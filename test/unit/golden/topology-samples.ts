@@ -1,7 +1,8 @@
 /** Golden samples of the topology record, its changes, and the values that consensus decides and stores. */
 
 import { ConsensusStore } from '../../../src/consensus/consensus-store.ts'
-import { decodeValue, draftValue } from '../../../src/consensus/decided-value.ts'
+import { decodeValue, encodeValue } from '../../../src/consensus/decided-value.ts'
+import { RecordHasher } from '../../../src/consensus/record-hash.ts'
 import type {
   ClusterId,
   Epoch,
@@ -11,6 +12,7 @@ import type {
   RegionId,
 } from '../../../src/kernel/ids.ts'
 import { MemoryStore } from '../../../src/kernel/storage/memory-store.ts'
+import { applyAll } from '../../../src/topology/apply-change.ts'
 import { decodeChanges, encodeChanges } from '../../../src/topology/change-codec.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
@@ -396,7 +398,7 @@ export async function topologySamples(): Promise<Sample[]> {
   const admitting: TopologyChange = { kind: 'RegionAltered', region: { ...region, ...ADMISSION } }
   const failovers = [{ from: node.nodeId, to: owner.nodeId }]
   const failedOver = { ...atLevel7, ring: { ...atLevel7.ring, failovers } }
-  const value = draftValue(topology, changes).value ?? new Uint8Array(0)
+  const value = encodeValue({ hash: new RecordHasher().hash(applyAll(topology, changes).topology), changes })
   return [
     {
       name: 'record for nodes',

@@ -11,10 +11,9 @@ export async function ttlSamples(): Promise<Sample[]> {
       ['set with an own ttl', () => client.set(key, 1, { ttl: 60_000, ...{ [OWN_TTL]: 1_800_000 } })],
       ['touch', () => client.touch(key)],
     ],
-    12,
     {},
     {},
-    14,
+    { featureLevel: 12, version: 14 },
   )
   return samples.filter(({ name }) => /^(REQUEST set|log ttl)/.test(name))
 }

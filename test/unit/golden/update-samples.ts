@@ -15,17 +15,11 @@ import type { Sample } from './golden-file.ts'
 
 export async function updateSamples(): Promise<Sample[]> {
   const key = keyIn(0, 'key')
-  const samples = await recordConversation(
-    (client) => [
-      ['set', () => client.set(key, 1, { ttl: 60_000, grace: 1000, tags: ['news'] })],
-      ['update', () => client.update<number>(key, (count = 0) => count + 1)],
-      ['update that deletes', () => client.update(key, (_, context) => context.delete())],
-    ],
-    10,
-    {},
-    {},
-    13,
-  )
+  const samples = await recordConversation((client) => [
+    ['set', () => client.set(key, 1, { ttl: 60_000, grace: 1000, tags: ['news'] })],
+    ['update', () => client.update<number>(key, (count = 0) => count + 1)],
+    ['update that deletes', () => client.update(key, (_, context) => context.delete())],
+  ])
   // These requests begin with a prefix, so they get another name than those whose first opcode the tests read.
   const updates = samples.filter(({ name }) => /^(REQUEST|log).* update/.test(name))
   return [

@@ -5,7 +5,7 @@ import type { Change, Watch } from '../../../src/client/watches/watch.ts'
 import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
-export const watchSamples = (): Promise<Sample[]> => recordConversation(steps, 3)
+export const watchSamples = (): Promise<Sample[]> => recordConversation(steps)
 
 function steps(client: CacheClient): Step[] {
   const key = keyIn(0, 'key')

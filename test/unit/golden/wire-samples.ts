@@ -151,9 +151,8 @@ function withAndWithoutLevels<T extends object>(
     },
     {
       name: `${name} with levels`,
-      // Sets the highest supported feature level to 2, so that the sample does not change with new releases. The first
-      // release that sent feature levels used this value.
-      bytes: Uint8Array.of(...bytes.subarray(0, -1), 2),
+      // The range of feature levels is fixed, so that the sample does not change with new releases.
+      bytes: Uint8Array.of(...short, 1, 2),
       read: (body) => read(new ByteReader(body, 1)),
       value: { ...value, levels: { min: 1, max: 2 } },
     },
@@ -163,7 +162,7 @@ function withAndWithoutLevels<T extends object>(
 function handshakes(): Sample[] {
   const hello = {
     versionMin: 1,
-    versionMax: 1,
+    versionMax: 13,
     lane: 'operations',
     session: '0123456789abcdef',
     streamNumber: 200,
@@ -185,7 +184,7 @@ function handshakes(): Sample[] {
   }
   const peerHello = (lane: Lane) => ({
     versionMin: 1,
-    versionMax: 1,
+    versionMax: 13,
     clusterName: 'shop',
     clusterId: CLUSTER_ID,
     nodeId: 'node-a',

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { type OpeningProof, PeerAccess } from '../../../src/membership/peer-access.ts'
-import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
+import { FRAME_HEADROOM, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../../src/wire/frames.ts'
 import {
   decodePeerWelcome,
   encodePeerHello,
@@ -16,8 +16,8 @@ const NEW = 'the secret that takes its place now'
 const random = new SeededRandom(5)
 
 const HELLO: PeerHello = {
-  versionMin: 1,
-  versionMax: 1,
+  versionMin: PROTOCOL_VERSION_MIN,
+  versionMax: PROTOCOL_VERSION_MAX,
   clusterName: 'test',
   clusterId: '',
   nodeId: 'a',

@@ -125,8 +125,8 @@ it('the example HELLO decodes to the documented fields', () => {
   const r = new ByteReader(openFrame(example('hello')))
   expect(r.uint8()).toBe(FrameType.hello)
   expect(decodeHello(r)).toEqual({
-    versionMin: 1,
-    versionMax: 1,
+    versionMin: 13,
+    versionMax: 13,
     lane: 'operations',
     session: '0123456789abcdef',
     streamNumber: 1,
@@ -144,7 +144,7 @@ it('a node answers the example requests with the example responses', async () =>
   const r = new ByteReader(welcome as Uint8Array)
   expect(r.uint8()).toBe(FrameType.welcome)
   const { version, topology } = decodeWelcome(r)
-  expect(version).toBe(1)
+  expect(version).toBe(13)
   expect(decodeTopology(topology).partitions).toHaveLength(4)
   for (const suffix of ['', '-full']) {
     const answers = await stream.send(example(`request${suffix}`))

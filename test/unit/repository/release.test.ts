@@ -6,7 +6,7 @@ const read = (path: string): string => readFileSync(new URL(`../../../${path}`, 
 
 it.each([
   ['src/wire/frames.ts', 'PROTOCOL_VERSION_MAX: number = ', 'raise the version'],
-  ['src/wire/feature-levels.ts', 'min: 1, max: ', 'raise the version'],
+  ['src/wire/feature-levels.ts', ', max: ', 'raise the version'],
   ['src/snapshot/manifest.ts', 'const FORMAT = ', 'raise the version'],
   ['src/backup/backup-manifest.ts', 'const FORMAT = ', 'raise the version'],
   ['package.json', '"version": "', 'to RELEASES'],

@@ -26,8 +26,8 @@ import { sized } from '../../support/runner/test-size.ts'
 
 const NEXT = PROTOCOL_VERSION_MAX + 1
 const HELLO: Hello = {
-  versionMin: 1,
-  versionMax: 1,
+  versionMin: PROTOCOL_VERSION_MIN,
+  versionMax: PROTOCOL_VERSION_MAX,
   lane: 'operations',
   session: '0123456789abcdef',
   streamNumber: 3,
@@ -90,7 +90,14 @@ describe('a HELLO frame', () => {
     const message = encodeHello({ ...HELLO, versionMin: NEXT, versionMax: 99 })
     const decode = (): Hello => decodeHello(readerAfterType(message, FrameType.hello))
     expect(decode).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
-    expect(decode).toThrow(`versions 1 to ${PROTOCOL_VERSION_MAX}, the other side ${NEXT} to 99`)
+    expect(decode).toThrow(`to ${PROTOCOL_VERSION_MAX}, the other side ${NEXT} to 99: upgrade that node`)
+  })
+
+  it('a client of a release before 1.5.0 is refused with the upgrade step', () => {
+    const message = encodeHello({ ...HELLO, versionMin: 1, versionMax: 12 })
+    expect(() => decodeHello(readerAfterType(message, FrameType.hello))).toThrow(
+      '1 to 12: upgrade the other side to ringcache 1.5.0 or later',
+    )
   })
 
   it('is refused if it lacks the magic number', () => {
@@ -115,7 +122,7 @@ describe('a HELLO frame', () => {
 
 describe('version negotiation', () => {
   it.each([
-    [1, 1, 1],
+    [1, PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MIN],
     [0, NEXT, PROTOCOL_VERSION_MAX],
     [1, 65_535, PROTOCOL_VERSION_MAX],
   ])('answers an offer of versions %d to %d with version %d', (min, max, version) => {

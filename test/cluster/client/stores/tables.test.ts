@@ -1,14 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
-import { openClient } from '../../../../src/client/cache-client.ts'
 import { resultsOfMset } from '../../../../src/client/operations/mset-results.ts'
-import { resolveSettings } from '../../../../src/client/options/client-options.ts'
 import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { PendingRecords } from '../../../../src/client/stores/pending-records.ts'
-import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { sleep } from '../../../../src/kernel/timing/sleep.ts'
-import { FrameRecorder } from '../../../unit/golden/conversation.ts'
 import { ADA, openTable, type StoredTable } from './stored-table.ts'
 
 const GUEST = { name: null, city: null, role: 'guest' }
@@ -151,23 +147,6 @@ describe.each(['behind', 'through'] as const)('a region with write-%s to a datab
       ]),
     )
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
-  })
-
-  it('works with nodes of protocol version 7, which replace a pending write instead of merging it', async () => {
-    const { cluster, table, run } = await openTable(mode)
-    const host = cluster.clientHost('new')
-    const { dialer } = new FrameRecorder(cluster.network.dialer(host), 7)
-    const settings = resolveSettings({ nodes: cluster.nodes.map(({ address }) => address) })
-    const cache = await run(
-      openClient({ clock: host, scheduler: host, random: new SeededRandom(1), dialer }, settings),
-    )
-    const users = cache.region('users', { store: table })
-    await run(users.set('a', { name: 'Eve' }))
-    await run(users.set('a', { city: 'Rome' }))
-    const row = { name: mode === 'behind' ? 'Ada' : 'Eve', city: 'Rome', role: 'admin' }
-    expect(await run(users.get('a'))).toEqual(row)
-    await run(cache.close())
-    expect(table.rows.get('a')).toEqual(row)
   })
 
   it('keeps the calendar day of a Date in a local-time column when the reader is in another time zone', async () => {
