@@ -67,6 +67,16 @@ const SCANS: readonly Method[] = ['keys', 'scan']
 const IN_ATOMIC: readonly Method[] = ['set', 'delete', 'getAndDelete', 'getAndTouch', 'count', 'increment']
 const IN_BATCH: readonly Method[] = [...IN_ATOMIC, 'get', 'has', 'expire', 'touch']
 const ALWAYS_USED: readonly Method[] = ['set', 'get', 'getEntry']
+/**
+ * Methods that get more weight in a run. Updates and invalidations have the most rules of order, and a fault of a restart
+ * may show only when one entry is restarted several times.
+ */
+const THEMES: readonly (readonly Method[])[] = [
+  [],
+  ['update', 'update', 'update', 'invalidateTags'],
+  ['update', 'update', 'update', 'update', 'update', 'update', 'invalidateTags', 'invalidateTags', 'get'],
+  ['touch', 'touch', 'touch', 'touch', 'getAndTouch', 'getAndTouch', 'count', 'ttl'],
+]
 export const METHODS: readonly Method[] = [
   ...IN_BATCH,
   ...LAST_IN_BURST,
@@ -103,9 +113,7 @@ class Draw {
     this.#random = new SeededRandom(seed)
     this.#keys = [...new Set([this.#pick(KEYS.slice(0, 3)), ...this.#some(KEYS, 0, 3)])]
     this.#tags = this.#some(TAGS, 1, 3)
-    // Updates and invalidations have the most rules of order, so they get more weight in half of the runs.
-    const favoured = this.#chance(0.5) ? (['update', 'update', 'update', 'invalidateTags'] as const) : []
-    this.#methods = [...ALWAYS_USED, ...favoured, ...this.#some(METHODS, 2, 14)]
+    this.#methods = [...ALWAYS_USED, ...this.#pick(THEMES), ...this.#some(METHODS, 2, 14)]
     this.#optionShare = this.#pick([0.2, 0.4, 0.7])
     // An atomic group refuses large values.
     this.#longTextLength =
