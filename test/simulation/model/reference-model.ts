@@ -66,13 +66,11 @@ interface Entry {
   /** From this time on, the entry is stale for `graceMs`, and then gone. */
   readonly expiresAtMs: number
   readonly graceMs: number
-  /** The tags that were invalidated after the value was written. A read that names one of them misses. */
+  /** The tags invalidated since the value was written or the counter created. A read that names one misses. */
   readonly invalidatedTags: readonly string[]
   /** The versions that have not changed since `noteVersion` read them. */
   readonly noted: readonly NotedVersion[]
 }
-
-const JUST_WRITTEN = { invalidatedTags: [], noted: [] } as const
 
 export class ReferenceModel {
   nowMs = 0
@@ -172,7 +170,8 @@ export class ReferenceModel {
       value: this.#settings.roundTrip(value),
       tags: options.tags ?? old.tags,
       graceMs: options.grace ?? old.graceMs,
-      ...JUST_WRITTEN,
+      invalidatedTags: old.isCounter ? old.invalidatedTags : [],
+      noted: [],
     })
     return value
   }
@@ -339,7 +338,8 @@ export class ReferenceModel {
       tags: [...new Set(options.tags)].sort(),
       ...this.#lifetime(options.ttl ?? this.#defaultTtlMs() ?? NEVER),
       graceMs: options.grace ?? 0,
-      ...JUST_WRITTEN,
+      invalidatedTags: [],
+      noted: [],
     })
   }
 
