@@ -92,8 +92,8 @@ export class AdminBackups {
   }
 
   /**
-   * Restores a backup into the cluster. In the report, `refused` counts the entries that the cluster rejected, and
-   * `damaged` lists the damaged parts that were skipped.
+   * Restores a backup into the cluster. With `skipDamaged`, `damaged` of the report lists the parts that were skipped.
+   * @throws CacheError INCOMPLETE if the cluster refused entries. The others are restored, and the error has the `report`.
    */
   async restore(name: string, options: RestoreOptions = {}): Promise<RestoreReport> {
     checkOptionTypes(options, 'backups.restore')
@@ -106,7 +106,16 @@ export class AdminBackups {
       ...rest
     } = options
     checkList(regions, 'regions')
-    return this.#run({ action: 'RESTORE', name, mode, regions, prefix, dryRun, skipDamaged }, rest)
+    const report = await this.#run<RestoreReport>(
+      { action: 'RESTORE', name, mode, regions, prefix, dryRun, skipDamaged },
+      rest,
+    )
+    if (report.refused === 0) return report
+    throw new CacheError(
+      'INCOMPLETE',
+      `the cluster refused ${report.refused} of the ${report.entries} entries of the backup ${name} (${report.refusals.join('; ')}): remove the cause, and restore the backup again`,
+      { report },
+    )
   }
 
   delete(name: string, options: BackupOptions = {}): Promise<object> {

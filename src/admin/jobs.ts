@@ -66,8 +66,8 @@ export class AdminJobs {
   }
 
   /**
-   * Runs a job now and waits for its result. If the run fails, the promise still resolves, and the result reports the
-   * failure.
+   * Runs a job now and waits for its result.
+   * @throws CacheError INCOMPLETE if the run fails or is cancelled. `report` of the error is the ended run.
    */
   async run(
     name: string,
@@ -85,7 +85,13 @@ export class AdminJobs {
       const open = (await patience.ask(() => api.listJobs({}))).runs.find((run) => run.job === name)
       const { runs } = await patience.ask(() => api.jobHistory({ name }))
       const ended = runs.find((run) => run.manual && run.atMs === atMs)
-      if (ended !== undefined) return ended
+      if (ended?.outcome === 'done') return ended
+      if (ended !== undefined)
+        throw new CacheError(
+          'INCOMPLETE',
+          `the job ${name} ended as ${ended.outcome} (${ended.result}): remove the cause, and run the job again`,
+          { node: ended.nodeId, report: ended },
+        )
       if (open === undefined)
         throw new CacheError('UNAVAILABLE', `the result of that run of ${name} is no longer available`)
       onProgress?.(open, [])

@@ -238,8 +238,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   clear(options?: WriteOptions): Promise<number>
   /**
    * Encrypts the stored values of this region with the first of `encryption.keys`, while the application keeps running.
-   * Expiry, tags and `valueVersion` do not change. If the result has no `failed` entries, no entry that this client can
-   * see needs an older key any more.
+   * Expiry, tags and `valueVersion` do not change. Once the call resolves, no entry that this client can see needs an
+   * older key any more. Rejects with INCOMPLETE if entries failed; `report` of the error has the counts.
    */
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress>
   /**

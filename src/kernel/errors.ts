@@ -50,6 +50,7 @@ export type ErrorCode =
   | 'STORAGE_FAILED'
   | 'LOCK_TIMEOUT'
   | 'LOCK_LOST'
+  | 'INCOMPLETE'
 
 /** The properties of each error code. docs/reference/errors.md explains how to handle each code. */
 export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
@@ -111,6 +112,8 @@ export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   LOCK_TIMEOUT: { wire: 30, grpcStatus: 4, retryable: true },
   /** The lock ended before its holder released it: another client may have it. */
   LOCK_LOST: { wire: 31, grpcStatus: 10, retryable: false },
+  /** A long operation ended without doing all its work. `report` of the error says what it has done. */
+  INCOMPLETE: { wire: 32, grpcStatus: 10, retryable: false },
 }
 
 const codeByWire: readonly (ErrorCode | undefined)[] = (() => {
@@ -140,13 +143,14 @@ export interface ErrorDetails {
   readonly operation?: string | undefined
   readonly done?: number | undefined
   readonly results?: ReadonlyMap<string, Version | CacheError> | undefined
+  readonly report?: object | undefined
 }
 
 /**
  * The error codes after which a call may have had an effect. LOCK_LOST is included because the function that the lock
  * protected has already run.
  */
-const UNKNOWN: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 'LOCK_LOST'])
+const UNKNOWN: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 'LOCK_LOST', 'INCOMPLETE'])
 /** Longest `key` of an error, in characters. No valid key is longer. */
 const KEY_SHOWN_MAX = 1024
 
@@ -165,8 +169,9 @@ export class CacheError extends Error {
   /** How many entries `mset` had stored, or `mdelete` or `clear` had deleted, when it failed. */
   readonly done: number | undefined
   readonly failure: ConnectionFailure | undefined
-  /** The field is private, so that logging the error does not print a result for each of thousands of keys. */
+  /** These two fields are private, so that logging the error does not print results for thousands of keys. */
   readonly #results: ReadonlyMap<string, Version | CacheError> | undefined
+  readonly #report: object | undefined
 
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(withoutPasswords(message), details.cause === undefined ? undefined : { cause: details.cause })
@@ -177,6 +182,12 @@ export class CacheError extends Error {
     this.done = details.done
     this.failure = details.failure
     this.#results = details.results
+    this.#report = details.report
+  }
+
+  /** The report of an operation that failed with INCOMPLETE. It has the type with which the call would have resolved. */
+  get report(): object | undefined {
+    return this.#report
   }
 
   /**
@@ -221,6 +232,16 @@ export function toCacheError(error: unknown): CacheError {
   if (error instanceof CacheError) return error
   const text = error instanceof Error ? error.message : String(error)
   return new CacheError('INTERNAL', `unexpected failure: ${text}`, { cause: error })
+}
+
+/** Returns the report of a long operation, also if the operation rejects with INCOMPLETE. */
+export async function reportOf<Report extends object>(operation: Promise<Report>): Promise<Report> {
+  try {
+    return await operation
+  } catch (error) {
+    if (error instanceof CacheError && error.report !== undefined) return error.report as Report
+    throw error
+  }
 }
 
 /** Throws a CacheError ABORTED if the signal has been aborted. */

@@ -1,6 +1,7 @@
 /** `ringcache jobs`: the cluster's scheduled jobs and their results. */
 
 import { loadClusterConfig } from '../../config/load.ts'
+import { reportOf } from '../../kernel/errors.ts'
 import type { EndedRunMessage, JobMessage, ListJobsReply, OpenRunMessage } from '../../wire/services/admin.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions, withAdmin } from '../connection/connection.ts'
@@ -57,7 +58,7 @@ function runCommand(): Command {
         options,
         (open: OpenRunMessage) => `${name} on ${open.nodeId}: ${progressOf(open)}`,
       )
-      const ended = await admin.jobs.run(name, { dryRun, onProgress })
+      const ended = await reportOf(admin.jobs.run(name, { dryRun, onProgress }))
       print(options, ended, () => `${ended.outcome}: ${ended.result}`)
       if (ended.outcome !== 'done') process.exitCode = EXIT.failed
     })

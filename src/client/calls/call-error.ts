@@ -26,7 +26,7 @@ export interface CallDetails {
  * no stack trace yet.
  */
 export function errorOfCall(error: CacheError, details: CallDetails): CacheError {
-  const { code, cause, node, failure } = error
+  const { code, cause, node, failure, report } = error
   const { operation, key, done = error.done, results = error.results, message = error.message } = details
   const originalLimit = Error.stackTraceLimit
   Error.stackTraceLimit = 0
@@ -39,6 +39,7 @@ export function errorOfCall(error: CacheError, details: CallDetails): CacheError
       key: error.key ?? (typeof key === 'string' ? key : undefined),
       done,
       results,
+      report,
     })
   } finally {
     Error.stackTraceLimit = originalLimit

@@ -3,7 +3,13 @@
  * `encryption.keys`, so that the older keys can be removed. Values are not deserialized, so any serializer works.
  */
 
-import { type ErrorCode, invalidArgument, serializationError } from '../../kernel/errors.ts'
+import {
+  CacheError,
+  type ErrorCode,
+  invalidArgument,
+  quoteKey,
+  serializationError,
+} from '../../kernel/errors.ts'
 import { checkType, numberIn } from '../../kernel/option-checks.ts'
 import { Throttle } from '../../kernel/timing/throttle.ts'
 import { Codec } from '../../wire/operations.ts'
@@ -38,7 +44,14 @@ export async function reencrypt(
     throw invalidArgument('this client has no keys: connect with the option `encryption`')
   const reencryption = new Reencryption(calls, values, options)
   await values.readKeys()
-  return await reencryption.run()
+  const report = await reencryption.run()
+  const [first] = report.failures
+  if (first === undefined) return report
+  throw new CacheError(
+    'INCOMPLETE',
+    `${report.failed} of ${report.scanned} entries could not be re-encrypted, such as ${quoteKey(first.key)} (${first.error.message}): keep the old keys until these entries are deleted or another run succeeds`,
+    { key: first.key, cause: first.error, report },
+  )
 }
 
 class Reencryption {

@@ -109,11 +109,12 @@ it('reencrypt encrypts plaintext values on request, except for counters', async 
   await cluster.run(old.set('plain', 'text', { encryption: false }))
   await cluster.run(old.increment('counter'))
   await cluster.run((await clientWith('lost')).set('foreign', 1))
-  const first = await cluster.run(both.reencrypt())
-  expect(first).toMatchObject({ scanned: 3, reencrypted: 0, plain: 2, failed: 1 })
-  expect(first.failures).toMatchObject([
-    { key: 'foreign', error: { message: expect.stringContaining('key lost') } },
-  ])
+  const failures = [{ key: 'foreign', error: { message: expect.stringContaining('key lost') } }]
+  await expect(cluster.run(both.reencrypt())).rejects.toMatchObject({
+    code: 'INCOMPLETE',
+    key: 'foreign',
+    report: { scanned: 3, reencrypted: 0, plain: 2, failed: 1, failures },
+  })
   expect(await cluster.run(both.reencrypt({ encryptPlain: true, pattern: '[pc]*' }))).toMatchObject({
     reencrypted: 1,
     plain: 1,

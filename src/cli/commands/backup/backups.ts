@@ -3,7 +3,7 @@
 import { type BackupManifest, lossOf } from '../../../backup/backup-manifest.ts'
 import type { BackupListing } from '../../../backup/cluster-backups.ts'
 import type { RestoreReport } from '../../../backup/restore-run.ts'
-import { invalidArgument } from '../../../kernel/errors.ts'
+import { invalidArgument, reportOf } from '../../../kernel/errors.ts'
 import type { BackupRunMessage } from '../../../wire/services/admin.ts'
 import { listed } from '../../arguments/listed.ts'
 import { size } from '../../arguments/quantities.ts'
@@ -111,7 +111,8 @@ function restoreCommand(): Command {
       const { region: regions, prefix, dryRun, skipDamaged } = options
       const report = await withRun(
         options,
-        (backups, common) => backups.restore(name, { ...common, mode, regions, prefix, dryRun, skipDamaged }),
+        (backups, common) =>
+          reportOf(backups.restore(name, { ...common, mode, regions, prefix, dryRun, skipDamaged })),
         progressText,
       )
       print(options, report, () => reportText(report))

@@ -1,6 +1,7 @@
 /** `ringcache key reencrypt`: re-encrypts the values of a region with the current encryption key. */
 
 import type { ReencryptProgress } from '../../../client/options/methods.ts'
+import { reportOf } from '../../../kernel/errors.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'
 import { openEncryptingClient } from '../../connection/cache-access.ts'
@@ -52,7 +53,9 @@ async function run(pattern: string, options: Options): Promise<void> {
     const from = cursor === undefined ? {} : { cursor }
     printResult(
       options,
-      await cache.reencrypt({ pattern, encryptPlain, rate, signal: stop.signal, onProgress, ...from }),
+      await reportOf(
+        cache.reencrypt({ pattern, encryptPlain, rate, signal: stop.signal, onProgress, ...from }),
+      ),
     )
   } catch (error) {
     // Suggest resuming only if no entry has failed. A resumed run would start after the failed entries, and would not
