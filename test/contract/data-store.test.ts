@@ -3,7 +3,7 @@
  * fail it.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type DataStore, StoreRefusal, type StoreRow } from '../../src/client/stores/data-store.ts'
 import { sideTableName } from '../../src/integrations/stores/store-calls.ts'
@@ -123,7 +123,7 @@ describe('values that a store encodes as JSON', () => {
   const json = new TaggedJson<unknown>('the table')
   const copy = (value: unknown): unknown => json.read('k', json.write('k', value))
 
-  it('read back as they were written', () => {
+  it('read back as they were written', async () => {
     for (const value of VARIED_VALUES) expect(copy(value)).toStrictEqual(value)
     const key = fc.oneof(fc.string(), fc.constantFrom('$date', '$msgpack', '\0'))
     const values = fc.anything({
@@ -134,7 +134,7 @@ describe('values that a store encodes as JSON', () => {
       withTypedArray: true,
       stringUnit: 'binary',
     })
-    fc.assert(fc.property(values, (value) => void expect(copy([value])).toEqual([value])))
+    await fc.assert(fc.property(values, (value) => void expect(copy([value])).toEqual([value])))
   })
 
   it('remain plain JSON except for the fields that need a type tag', () => {

@@ -7,7 +7,7 @@
  * each change immediately.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -82,16 +82,20 @@ describe.skipIf(!postgresInstalled)('a table that is written through the cache',
     'has the same rows as a second table that receives the same changes as plain SQL (write-%s)',
     async (mode) => {
       onTestFinished(() => void vi.unstubAllEnvs())
-      const property = fc.asyncProperty(plans, async (plan) => {
+      const property = fc.property(plans, async (plan) => {
         await using twins = new Twins({ sql, pool, nodes, mode }, plan)
         await twins.run()
       })
       await fc.assert(property, {
         numRuns: RUNS,
         endOnFailure: true,
-        reporter: ({ failed, seed, numRuns, errorInstance: cause }) => {
-          if (failed) throw new Error(`run ${numRuns} of PROPERTY_SEED=${seed} failed`, { cause })
-        },
+        plugins: [
+          () => ({
+            onAllRunsComplete: ({ failed, seed, numRuns, errorInstance: cause }) => {
+              if (failed) throw new Error(`run ${numRuns} of PROPERTY_SEED=${seed} failed`, { cause })
+            },
+          }),
+        ],
       })
     },
   )

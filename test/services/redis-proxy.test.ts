@@ -4,7 +4,7 @@ import { mkdtempSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type RedisProxy, startProxy } from '../../src/proxy/index.ts'
 import { ServerProcess } from '../harness/databases/server-process.ts'
@@ -78,7 +78,7 @@ describe.each([2, 3])('the proxy compared with Redis (RESP%i)', (protocol) => {
 
   it('random commands, transactions and scripts get the same replies', async () => {
     await fc.assert(
-      fc.asyncProperty(programs, fc.boolean(), (commands, isPipelined) =>
+      fc.property(programs, fc.boolean(), (commands, isPipelined) =>
         compare(async (redis) => {
           const answers: Promise<Answer>[] = []
           for (const words of [

@@ -3,7 +3,7 @@
  * value (a member of a row object) and as an SQL literal.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 /**
  * One column value, in JavaScript and in SQL. `member` creates the JavaScript value at the time of the write, because a

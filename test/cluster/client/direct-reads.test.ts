@@ -1,7 +1,7 @@
 /** Tests direct reads, which a node in the same process answers without exchanging protocol frames. */
 
 import { inspect } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { toCacheError } from '../../../src/kernel/errors.ts'
@@ -147,7 +147,7 @@ describe('a read that follows an unawaited write', () => {
       )
     // All calls of a burst are issued in one event-loop turn, without awaiting any of them.
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.array(step, { maxLength: 12 }), { maxLength: 4 }), async (bursts) => {
+      fc.property(fc.array(fc.array(step, { maxLength: 12 }), { maxLength: 4 }), async (bursts) => {
         const clients: EmbeddedClient[] = [await openEmbedded(), await openEmbedded({}, false)]
         const results: unknown[] = []
         for (const { cache, run } of clients) {

@@ -1,6 +1,6 @@
 /** Tests `generateKey` and `registerKeyPattern`. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, expectTypeOf, it } from 'vitest'
 import type { KeyPart } from '../../../src/index.ts'
 import { shareCluster } from '../../support/clients/client-on-cluster.ts'
@@ -29,7 +29,7 @@ it('a generated key encodes its arguments reversibly, and contains no wildcards 
   const { cache } = await open()
   const keyOf = cache.registerKeyPattern('path', (...parts: string[]) => `path:${parts.join(':')}`)
   const part = fc.string({ unit: fc.constantFrom(...':*?[]\\{}%a3Aé', '%3A', '%25') })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { minLength: 1 }), (parts) => {
       const key = keyOf(...parts)
       // The arguments can be decoded from the key, so different arguments cannot produce the same key.

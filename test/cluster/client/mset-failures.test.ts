@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetOptions } from '../../../src/client/options/client-options.ts'
@@ -47,7 +47,7 @@ describe('mset', () => {
       const kinds = fc.constantFrom<Kind>('valid', 'valid', 'unstorable', 'conditional')
       let round = 0
       await fc.assert(
-        fc.asyncProperty(
+        fc.property(
           fc.array(fc.tuple(fc.constantFrom('a', 'b', 'c'), kinds), { maxLength: 5 }),
           async (drawn) => {
             round++

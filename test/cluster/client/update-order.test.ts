@@ -1,6 +1,6 @@
 /** Tests the place of `update` among the other calls of its client, against a cluster on virtual time. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -60,7 +60,7 @@ describe('an invalidation after updates that nobody awaits', () => {
       const [results] = await run(Promise.all([Promise.all(calls), INVALIDATIONS[invalidation]?.(far, key)]))
       return [results, await run(far.get(key))]
     }
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(fc.constantFrom(...Object.keys(CALLS)), { maxLength: 10 }),
       fc.constantFrom(...Object.keys(INVALIDATIONS)),
       async (names, invalidation) => {

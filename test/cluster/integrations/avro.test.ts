@@ -1,6 +1,6 @@
 /** Tests `ringcache/avro` with the real avsc library. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ValueMismatch } from '../../../src/client/codecs/value-format.ts'
 import { type AvroSchema, avro } from '../../../src/integrations/avro.ts'
@@ -129,10 +129,10 @@ it('the Avro serializer rejects a value that violates the schema, and names the 
   expect(() => avro({ type: 'map', values: 'int' }).encode(new Map([['a', 1]]))).toThrow('not a Map')
 })
 
-it('the Avro serializer preserves every long exactly, even in a union, and accepts a Uint8Array for bytes', () => {
+it('the Avro serializer preserves every long exactly, even in a union, and accepts a Uint8Array for bytes', async () => {
   const { encode, decode } = avro(user({ name: 'n', type: ['null', 'long'] }, { name: 'b', type: 'bytes' }))
   const long = fc.oneof(fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n), fc.maxSafeInteger(), fc.constant(null))
-  fc.assert(
+  await fc.assert(
     fc.property(long, fc.uint8Array(), (n, b) => {
       const exact = n !== null && Number.isSafeInteger(Number(n)) ? Number(n) : n
       expect(decode(encode({ n, b }))).toStrictEqual({ n: exact, b: Buffer.from(b) })

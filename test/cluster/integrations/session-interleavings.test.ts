@@ -1,6 +1,6 @@
 /** Tests the stored state of a session that several requests share, with their steps interleaved in random orders. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
@@ -93,7 +93,7 @@ class Model {
 
 it('a save merges only the changes of its request into the stored session, and a destroyed session stays gone', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(aStep, { minLength: 5, maxLength: 40 }), async (steps) => {
+    fc.property(fc.array(aStep, { minLength: 5, maxLength: 40 }), async (steps) => {
       // Every request has a store of its own, as if it ran in another process.
       const stores = Array.from({ length: REQUESTS }, () => new RingcacheStore({ cache }))
       const [first] = stores as [RingcacheStore]
@@ -151,7 +151,7 @@ function scheduled(scheduler: fc.Scheduler): Cache {
 
 it('concurrent requests that change different session properties lose none of the changes', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.scheduler(), fc.integer({ min: 2, max: 5 }), async (scheduler, count) => {
+    fc.property(fc.scheduler(), fc.integer({ min: 2, max: 5 }), async (scheduler, count) => {
       const quiet = new RingcacheStore({ cache })
       const sid = await create(quiet, { gone: 1, kept: 1 })
       const shared = scheduled(scheduler)
@@ -179,7 +179,7 @@ it('concurrent requests that change different session properties lose none of th
 
 it('a destroyed session is not recreated by any concurrent request', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.scheduler(), fc.integer({ min: 1, max: 4 }), async (scheduler, count) => {
+    fc.property(fc.scheduler(), fc.integer({ min: 1, max: 4 }), async (scheduler, count) => {
       const quiet = new RingcacheStore({ cache })
       const sid = await create(quiet, { user: 1 })
       const shared = scheduled(scheduler)

@@ -6,7 +6,7 @@
 import { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
 import session, { MemoryStore, type SessionOptions, type Store } from 'express-session'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, expect, it, vi } from 'vitest'
 import { RingcacheStore } from '../../../src/integrations/express-session.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
@@ -76,7 +76,7 @@ it('RingcacheStore behaves like the MemoryStore of express-session for sequentia
     { minLength: 3, maxLength: 16, size: 'max' },
   )
   const settings = fc.record({ rolling: fc.boolean(), resave: fc.boolean(), saveUninitialized: fc.boolean() })
-  const property = fc.asyncProperty(settings, visits, async (given, all) => {
+  const property = fc.property(settings, visits, async (given, all) => {
     const options = { ...given, cookie: { maxAge: 35 * SECOND_MS } }
     const [ours, theirs] = [
       browser(new RingcacheStore({ cache }), options),

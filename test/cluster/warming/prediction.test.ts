@@ -1,6 +1,6 @@
 /** Tests predictive warming: which keys it predicts from a history of reads, and how processes share that history. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createTestCluster } from '../../../src/testing/index.ts'
 import { type HourHistory, historyOf, likelyKeys, withDay } from '../../../src/warming/hour-history.ts'
@@ -58,13 +58,13 @@ describe('a history of reads', () => {
     expect(likelyOn(21, flood)).toEqual(['daily', 'workday'])
   })
 
-  it('is the same if days are added in another order or more than once', () => {
+  it('is the same if days are added in another order or more than once', async () => {
     const day = fc.tuple(fc.nat(27), fc.subarray(['a', 'b', 'c']))
     const tableOf = (days: [number, string[]][]) => {
       const history = days.reduce((sum, [at, keys]) => withDay(sum, MONDAY + at, keys, LIMITS), historyOf(0))
       return { ...history, keys: 0, days: new Map(history.keys.map((key, i) => [key, history.days[i]])) }
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(day), (days) => {
         expect(tableOf([...days.toReversed(), ...days])).toEqual(tableOf(days))
       }),

@@ -3,7 +3,7 @@
  * This must hold even if responses are lost or the primary dies at any point in the burst.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
@@ -92,7 +92,7 @@ it.for([
       key: fc.constantFrom(...KEYS),
       pauseMs: fc.constantFrom(0, 0, 0, 0.5, 2),
     })
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(steps, { minLength: 10, maxLength: 60, size: 'max' }),
       fc.constantFrom(...Object.keys(FAULTS)),
       fc.integer({ min: 0, max: 20 }),

@@ -4,7 +4,7 @@
  * cluster restarts from its snapshots.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { KEEP_EXPIRY, OWN_TTL } from '../../../src/client/operations/set.ts'
@@ -150,7 +150,7 @@ async function expectRestart(
 
 describe('a restart of the time to live', () => {
   it('gives an entry the duration that it was last given, after any calls, failovers and restarts', async () => {
-    const property = fc.asyncProperty(scenario, async ({ seed, regionTtlMs, rounds }) => {
+    const property = fc.property(scenario, async ({ seed, regionTtlMs, rounds }) => {
       const cluster = await createTestCluster({
         seed,
         network: { slowShare: 0 },

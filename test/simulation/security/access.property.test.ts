@@ -3,7 +3,7 @@
  * a connection.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { type GivenRule, GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
@@ -80,7 +80,7 @@ const step = fc.oneof(
 it.runIf(isFull)('a connection receives only values that its roles may read at that moment', async () => {
   let delivered = 0
   const steps = fc.array(step, { minLength: 40, maxLength: 80 })
-  const property = fc.asyncProperty(rules, steps, async (first, all) => {
+  const property = fc.property(rules, steps, async (first, all) => {
     const guarded = await GuardedCluster.open({ nodes: 2 })
     const { cluster } = guarded
     try {

@@ -5,7 +5,7 @@
  * that is reserved for other roles.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
@@ -72,7 +72,7 @@ const step = fc.record({
 it('a synchronizer receives neither the value nor the key of an entry that is reserved for other roles', async () => {
   let open = 0
   const modes = fc.constantFrom('copy' as const, 'copy' as const, 'invalidate' as const)
-  const property = fc.asyncProperty(
+  const property = fc.property(
     modes,
     fc.array(step, { minLength: 60, maxLength: 80 }),
     async (mode, steps) => {
@@ -106,7 +106,7 @@ it('a synchronizer receives neither the value nor the key of an entry that is re
   await fc.assert(property, {
     numRuns: isFull ? 30 : 4,
     endOnFailure: true,
-    examples: [['copy', fc.sample(step, 80)]],
+    examples: [['copy', await fc.sample(step, { numRuns: 80 })]],
   })
   expect(open).toBeGreaterThan(0)
 })

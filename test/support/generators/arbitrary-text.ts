@@ -3,7 +3,7 @@
  * limit of a field.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 const utf8 = new TextEncoder()
 /**

@@ -3,7 +3,7 @@
  * the machine.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 type Words = fc.Arbitrary<string[]>
 

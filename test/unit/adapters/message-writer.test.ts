@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../../src/wire/frames.ts'
@@ -65,9 +65,9 @@ it('the buffer for the first message of a stream is less than twice the size of 
 })
 
 describe('MessageReader', () => {
-  it('reads the same messages wherever the chunks end, and can pause between any two messages', () => {
+  it('reads the same messages wherever the chunks end, and can pause between any two messages', async () => {
     const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 30 })), sizes, (messages, chunkSizes) => {
         const bytes = Buffer.concat(messages.map((message) => new MessageWriter().frame(message)))
         const reader = new MessageCollector(30)

@@ -3,7 +3,7 @@
  * characters.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { shownJson, shownText, widthOf, withoutHidden } from '../../../src/cli/terminal/shown-text.ts'
 import { escapeControlCharacters, escapeExceptNewlines } from '../../../src/kernel/text/one-line.ts'
@@ -31,8 +31,8 @@ describe('a key', () => {
     expect(shownText(key)).toBe(shown)
   })
 
-  it('can always be recovered from its displayed form', () => {
-    fc.assert(
+  it('can always be recovered from its displayed form', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (key) => {
         const shown = shownText(key)
         expect(shown).not.toMatch(ACTIVE)
@@ -42,8 +42,8 @@ describe('a key', () => {
   })
 })
 
-it('displayed JSON parses to the same value, and has no control characters except line breaks', () => {
-  fc.assert(
+it('displayed JSON parses to the same value, and has no control characters except line breaks', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ stringUnit: 'binary' }), (value) => {
       const text = shownJson(value, 2)
       expect(text).not.toMatch(ACTIVE)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { CacheError, ERROR_KINDS } from '../../../src/kernel/errors.ts'
 import { FRAME_HEADROOM, sealFrame } from '../../../src/wire/frames.ts'
@@ -61,7 +61,7 @@ describe('a node that sends malformed responses', () => {
       },
     )
     await fc.assert(
-      fc.asyncProperty(fc.array(tampering, { minLength: 1, maxLength: 4 }), async (plan) => {
+      fc.property(fc.array(tampering, { minLength: 1, maxLength: 4 }), async (plan) => {
         const { cache, cluster, time } = await openBench({ compression: false }, { nodes: 1, partitions: 4 })
         const node = cluster.node(0)
         let step = 0

@@ -1,16 +1,16 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ListIndex } from '../../../src/client/calls/list-index.ts'
 import { Glob } from '../../../src/kernel/glob/glob.ts'
 
 const textOf = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 4 })
 
-it('the candidates of a pattern, a prefix or tags include every affected entry, in the order of the list', () => {
+it('the candidates of a pattern, a prefix or tags include every affected entry, in the order of the list', async () => {
   const key = textOf('a', 'b', 'é', '*')
   const tags = fc.subarray(['x', 'y', 'z'])
   const query = fc.record({ pattern: textOf('a', 'b', 'é', '*', '?', '[a]', '\\'), prefix: key, tags })
   const list = fc.array(fc.record({ key }), { minLength: 40 })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom('', 'a'), list, fc.array(query), (keyPrefix, members, queries) => {
       const entries = members.map((member, position) => ({ ...member, position }))
       const index = new ListIndex(keyPrefix, entries)

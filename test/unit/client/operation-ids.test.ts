@@ -1,10 +1,10 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { OperationIds } from '../../../src/client/calls/operation-ids.ts'
 
 describe('operation ids', () => {
-  it('`firstIncomplete` is always the id of the oldest unfinished write', () => {
-    fc.assert(
+  it('`firstIncomplete` is always the id of the oldest unfinished write', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(99), { maxLength: 400 }), (choices) => {
         const ids = new OperationIds('0123456789abcdef')
         const open = new Set<number>()

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { decodeCursor } from '../../../src/client/watches/cursor.ts'
 import { PositionHistory } from '../../../src/client/watches/position-history.ts'
@@ -13,7 +13,7 @@ const position = fc.record({
   record: fc.integer({ min: 0, max: 2 ** 48 }),
 })
 
-it('a snapshot keeps the positions of its moment, however many steps follow', () => {
+it('a snapshot keeps the positions of its moment, however many steps follow', async () => {
   const round = fc.record({ position, count: fc.constantFrom(1, 2, 1023, 1024), takesSnapshot: fc.boolean() })
   const property = fc.property(fc.array(round), (rounds) => {
     const history = new PositionHistory(LOGS)
@@ -30,7 +30,7 @@ it('a snapshot keeps the positions of its moment, however many steps follow', ()
     }
     for (const check of checks) check()
   })
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 it('a partition that an earlier cursor lacks gets a position that is in no log', () => {

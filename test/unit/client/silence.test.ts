@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type MonitoredNode, SilenceMeter } from '../../../src/client/connection/silence.ts'
 
@@ -85,9 +85,9 @@ function run(loop: Loop, step: Step): void {
 }
 
 describe('SilenceMeter', () => {
-  it('reports a node as silent only after a whole timeout without an answer, excluding event-loop stalls', () => {
+  it('reports a node as silent only after a whole timeout without an answer, excluding event-loop stalls', async () => {
     let silences = 0
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (all: Step[]) => {
         const loop = new Loop(3)
         loop.checked = () => {
@@ -105,8 +105,8 @@ describe('SilenceMeter', () => {
     expect(silences).toBeGreaterThan(20)
   })
 
-  it('reports a node as silent as soon as the timeout has passed, whatever happened before', () => {
-    fc.assert(
+  it('reports a node as silent as soon as the timeout has passed, whatever happened before', async () => {
+    await fc.assert(
       fc.property(steps, fc.nat(2), (all: Step[], index) => {
         const loop = new Loop(3)
         for (const step of all) run(loop, step)

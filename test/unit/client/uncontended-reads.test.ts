@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type UncontendedRead, UncontendedReads } from '../../../src/client/order/uncontended-reads.ts'
 
@@ -8,13 +8,13 @@ interface Read {
   ticket?: UncontendedRead<Read>
 }
 
-test('`UncontendedReads.take` delivers each pending read of a hash bucket exactly once and in order', () => {
+test('`UncontendedReads.take` delivers each pending read of a hash bucket exactly once and in order', async () => {
   const step = fc.record({
     action: fc.constantFrom('add', 'pass', 'answer', 'take'),
     count: fc.oneof(fc.nat(5), fc.nat(900)),
     keySlot: fc.nat(3),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const pending = new Set<Read>()
       let taken: Read[] = []

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type Applied, type LiveSettings, planOf } from '../../../src/config/apply-plan.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
@@ -31,8 +31,8 @@ describe('applying the access rules of cluster.yaml to a running cluster', () =>
     )
   const applied = (access: readonly AccessRule[]): Applied => ({ access, regions: [], groups: [] })
 
-  it('changes only the permissions that were edited in the file, even in intermediate steps', () => {
-    fc.assert(
+  it('changes only the permissions that were edited in the file, even in intermediate steps', async () => {
+    await fc.assert(
       fc.property(rules, rules, fc.option(rules, { nil: undefined }), (wanted, used, earlier) => {
         const [now, had, before] = [grantsOf(wanted), grantsOf(used), grantsOf(earlier ?? used)]
         const kept = had.filter((grant) => now.includes(grant) || !before.includes(grant))

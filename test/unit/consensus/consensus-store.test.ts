@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { ConsensusStore } from '../../../src/consensus/consensus-store.ts'
 import type { Epoch } from '../../../src/kernel/ids.ts'
@@ -105,7 +105,7 @@ describe('storing topologies that differ only in their partitions', () => {
   it('the store restores the topology after a restart, even if some disk writes failed', async () => {
     const records = history(200)
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.constantFrom('kept', 'kept', 'failed', 'in part'), { minLength: 1, maxLength: 199 }),
         fc.nat(),
         async (writes, luck) => {

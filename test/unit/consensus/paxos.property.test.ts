@@ -3,7 +3,7 @@
  * restart with the state on their disks. In every run, at most one value may be decided for a slot.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { Acceptor, type AcceptorState } from '../../../src/consensus/acceptor.ts'
 import { Proposer, type ProposerStep } from '../../../src/consensus/proposer.ts'
@@ -159,9 +159,9 @@ class Run {
 }
 
 describe('single-decree Paxos', () => {
-  it('decides at most one value per slot despite crashes and lost, duplicated or reordered messages', () => {
+  it('decides at most one value per slot despite crashes and lost, duplicated or reordered messages', async () => {
     let decisions = 0
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 0, max: 2 ** 31 }),
         fc.integer({ min: 1, max: 5 }),
@@ -179,8 +179,8 @@ describe('single-decree Paxos', () => {
     expect(decisions).toBeGreaterThan(sized(100, 1000))
   })
 
-  it('decides a value once faults stop', () => {
-    fc.assert(
+  it('decides a value once faults stop', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 2 ** 31 }), fc.integer({ min: 1, max: 5 }), (seed, voters) => {
         const run = new Run(seed, voters, 3)
         run.go(200)

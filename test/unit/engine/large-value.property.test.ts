@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type LargeValue, LargeValues } from '../../../src/engine/large-value.ts'
 import { SegmentPool } from '../../../src/engine/segment-pool.ts'
@@ -16,8 +16,8 @@ const step = fc.record({
   bytes: fc.integer({ min: 65_537, max: 200_000 }),
 })
 
-it('compaction leaves large values and their open views intact, and leaves few free blocks', () => {
-  fc.assert(
+it('compaction leaves large values and their open views intact, and leaves few free blocks', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 50, maxLength: 200 }), (steps) => {
       const values = new LargeValues(new SegmentPool(new MemoryAccount(LIMIT_BYTES), SEGMENT_BYTES))
       const stored: (LargeValue | undefined)[] = []

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EntryTable } from '../../../src/engine/entry-table.ts'
 import { TimingWheel } from '../../../src/engine/timing-wheel.ts'
@@ -49,7 +49,7 @@ describe('TimingWheel', () => {
     }
   })
 
-  it('reports entries in order of expiry, however far the time jumps', () => {
+  it('reports entries in order of expiry, however far the time jumps', async () => {
     const boundary = fc.tuple(fc.nat(5), fc.nat(255)).map(([level, byte]) => 256 ** level * byte)
     const time = fc.oneof(
       boundary,
@@ -58,7 +58,7 @@ describe('TimingWheel', () => {
       fc.nat(2 ** 31 - 1),
       fc.maxSafeNat().map((x) => x % 2 ** 44),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(time, { maxLength: 60 }), fc.array(time, { maxLength: 20 }), (times, stops) => {
         const { wheel, table } = wheelWith(times)
         const waiting = [...times].sort((a, b) => a - b)

@@ -3,7 +3,7 @@
  * however the clock advances.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { COUNT_MAX, NOBODY_UP, nextDue, STILL_RUNNING } from '../../../src/jobs/due.ts'
 import { parseSchedule } from '../../../src/jobs/schedule.ts'
@@ -71,7 +71,7 @@ describe('nextDue', () => {
     expect(due).toMatchObject({ kind: 'missed', count: COUNT_MAX, toMs: START + 999_999 * MINUTE })
   })
 
-  it('handles each scheduled time exactly once and in order, however irregularly `nextDue` is called', () => {
+  it('handles each scheduled time exactly once and in order, however irregularly `nextDue` is called', async () => {
     const steps = fc.array(
       fc.record({
         waitMs: fc.integer({ min: 0, max: 20 * MINUTE }),
@@ -79,7 +79,7 @@ describe('nextDue', () => {
       }),
       { maxLength: 30 },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(steps, fc.integer({ min: 0, max: 20 * MINUTE }), (list, startWithinMs) => {
         let record = job(START, 0, startWithinMs)
         let nowMs = START

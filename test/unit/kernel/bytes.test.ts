@@ -3,7 +3,7 @@
  * PROTOCOL_ERROR.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter, varintBytes } from '../../../src/kernel/bytes.ts'
 import { codeOf } from '../../support/clients/failures.ts'
@@ -47,8 +47,8 @@ function encode(fields: readonly Field[], capacityBytes = 1): Uint8Array {
 }
 
 describe('ByteWriter and ByteReader', () => {
-  it('all field types round-trip with any initial capacity', () => {
-    fc.assert(
+  it('all field types round-trip with any initial capacity', async () => {
+    await fc.assert(
       fc.property(
         fc.array(anyField, { maxLength: 40 }),
         fc.integer({ min: 0, max: 64 }),
@@ -73,8 +73,8 @@ describe('ByteWriter and ByteReader', () => {
     }
   })
 
-  it('truncated input always causes PROTOCOL_ERROR, never undefined or another error', () => {
-    fc.assert(
+  it('truncated input always causes PROTOCOL_ERROR, never undefined or another error', async () => {
+    await fc.assert(
       fc.property(fc.array(anyField, { minLength: 1, maxLength: 12 }), fc.nat(), (fields, at) => {
         const whole = encode(fields)
         const r = new ByteReader(whole.subarray(0, at % whole.length))
@@ -101,8 +101,8 @@ describe('ByteWriter and ByteReader', () => {
     expect(new ByteReader(outer.subarray(5, 9)).uint32()).toBe(0xdeadbeef)
   })
 
-  it('arbitrary input causes no error other than PROTOCOL_ERROR', () => {
-    fc.assert(
+  it('arbitrary input causes no error other than PROTOCOL_ERROR', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), fc.array(anyField, { maxLength: 8 }), (bytes, fields) => {
         const r = new ByteReader(bytes)
         const code = codeOf(() => {
@@ -126,8 +126,8 @@ describe('ByteWriter and ByteReader', () => {
     expect(new ByteReader(Uint8Array.of(0x81, 0x80, 0x80, 0x00)).varint()).toBe(1)
   })
 
-  it('`varintBytes` returns the encoded size of a varint', () => {
-    fc.assert(
+  it('`varintBytes` returns the encoded size of a varint', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }), (value) => {
         expect(varintBytes(value)).toBe(encode([{ kind: 'varint', value }]).length)
       }),
@@ -142,9 +142,9 @@ describe('ByteWriter and ByteReader', () => {
     )
   })
 
-  it('`raw` copies ranges of any length', () => {
+  it('`raw` copies ranges of any length', async () => {
     const source = Uint8Array.from({ length: 300 }, (_, i) => i & 0xff)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(300), fc.nat(300), (a, b) => {
         const [start, end] = a < b ? [a, b] : [b, a]
         const w = new ByteWriter(0)

@@ -1,6 +1,6 @@
 /** Tests the invariants of the budget for connections on crowds of modelled connections. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type ConnectionBudget, FLOOR_BYTES, STALL_MS } from '../../../src/kernel/memory/connection-budget.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
@@ -80,7 +80,7 @@ async function run(crowd: readonly Kind[], isReserveLow: boolean, writeBytes = 0
 
 it('while memory is short, all connections with a live peer finish, and the bytes stay bounded', async () => {
   await fc.assert(
-    fc.asyncProperty(kinds, async (crowd) => {
+    fc.property(kinds, async (crowd) => {
       const { live, peakBytes } = await run(crowd, true)
       expect(live.filter(({ end }) => end !== 'finished')).toEqual([])
       // Beyond the floor, only the largest connections grow. They are another floor, and the one that crosses it.
@@ -91,7 +91,7 @@ it('while memory is short, all connections with a live peer finish, and the byte
 
 it('while memory is not short, nobody waits and nobody is cancelled', async () => {
   await fc.assert(
-    fc.asyncProperty(kinds, async (crowd) => {
+    fc.property(kinds, async (crowd) => {
       const { all, live } = await run(crowd, false)
       expect(all.filter(({ end, heldBytes }) => end === 'cancelled' || heldBytes === 0)).toEqual([])
       expect(live.filter(({ end }) => end !== 'finished')).toEqual([])
@@ -166,7 +166,7 @@ const SMALL_BEFORE_LARGE: Kind[] = [
 
 it('connections finish although the writes of others keep the floor occupied', async () => {
   await fc.assert(
-    fc.asyncProperty(kinds, async (crowd) => {
+    fc.property(kinds, async (crowd) => {
       const few = crowd.map((kind) => ({ ...kind, count: 1 + (kind.count % 16) }))
       const { live } = await run(few, true, FLOOR_BYTES)
       expect(live.map(({ end }) => end)).toEqual(live.map(() => 'finished'))
@@ -288,23 +288,20 @@ function multiplex(
 
 it('a client does not queue behind the many streams of slow connections', async () => {
   await fc.assert(
-    fc.asyncProperty(
-      fc.array(fc.constantFrom(5, 40, 300, 900), { minLength: 1, maxLength: 3 }),
-      async (paces) => {
-        const time = new VirtualTime()
-        const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
-        for (const [at, everyMs] of paces.entries()) multiplex(budget, time, `streams:${at}`, everyMs)
-        await time.advance(STALL_MS)
-        for (let call = 0; call < 10; call++) {
-          const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
-          client.proceed()
-          await time.advance(5)
-          expect(client.end).toBe('finished')
-          expect(budget.heldBytes).toBeLessThan(FLOOR_BYTES + paces.length * 600 * KIB)
-        }
-        budget.close()
-      },
-    ),
+    fc.property(fc.array(fc.constantFrom(5, 40, 300, 900), { minLength: 1, maxLength: 3 }), async (paces) => {
+      const time = new VirtualTime()
+      const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
+      for (const [at, everyMs] of paces.entries()) multiplex(budget, time, `streams:${at}`, everyMs)
+      await time.advance(STALL_MS)
+      for (let call = 0; call < 10; call++) {
+        const client = connect({ count: 1, stepsKib: [50], peerMs: 0 }, budget, time, () => {})
+        client.proceed()
+        await time.advance(5)
+        expect(client.end).toBe('finished')
+        expect(budget.heldBytes).toBeLessThan(FLOOR_BYTES + paces.length * 600 * KIB)
+      }
+      budget.close()
+    }),
     { numRuns: 10, examples: [[[900, 5, 5]]] },
   )
 })

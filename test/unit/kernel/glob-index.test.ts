@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it, vi } from 'vitest'
 import { Glob } from '../../../src/kernel/glob/glob.ts'
 import { GlobIndex } from '../../../src/kernel/glob/glob-index.ts'
@@ -6,12 +6,12 @@ import { GlobIndex } from '../../../src/kernel/glob/glob-index.ts'
 const bytesOf = (...units: string[]) =>
   fc.string({ unit: fc.constantFrom(...units), maxLength: 7 }).map((text) => Buffer.from(text))
 
-it('GlobIndex finds exactly the patterns that match a key', () => {
+it('GlobIndex finds exactly the patterns that match a key', async () => {
   const patterns = fc.array(
     bytesOf('a', 'abab', 'é', '*', '*', '?', '[a]', '[^a]', '[ab]', '[a-b]', '\\', '['),
     { minLength: 30 },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(patterns, bytesOf('a', 'b', 'abab', 'é', '*'), (all, key) => {
       const index = new GlobIndex<number>()
       for (const [i, pattern] of all.entries()) index.add(pattern, i)

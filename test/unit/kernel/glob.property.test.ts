@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { elementsOf, Glob } from '../../../src/kernel/glob/glob.ts'
 import { GlobAutomaton } from '../../../src/kernel/glob/glob-automaton.ts'
@@ -56,11 +56,11 @@ function readSet(pattern: readonly string[]): { has: (char: string) => boolean; 
 
 const SPECIAL = ['*', '?', '[', '[', ']', ']', '^', '-', '\\']
 
-function expectSameAsReference(letters: readonly string[], runs: number): void {
+async function expectSameAsReference(letters: readonly string[], runs: number): Promise<void> {
   const keys = fc.array(fc.constantFrom(...letters, '-', '^', ']'), { maxLength: 10 })
   const patterns = fc.array(fc.constantFrom(...letters, ...SPECIAL), { minLength: 1, maxLength: 10 })
   let matched = 0
-  fc.assert(
+  await fc.assert(
     fc.property(patterns, keys, (pattern, key) => {
       const expected = reference(pattern, key)
       if (expected) matched++
@@ -72,14 +72,14 @@ function expectSameAsReference(letters: readonly string[], runs: number): void {
 }
 
 describe('a glob pattern', () => {
-  it('matches the same keys as the reference implementation', () => {
-    expectSameAsReference(['a', 'b', 'c', ':'], sized(1000, 30_000))
+  it('matches the same keys as the reference implementation', async () => {
+    await expectSameAsReference(['a', 'b', 'c', ':'], sized(1000, 30_000))
   })
 
-  it('handles UTF-8 characters of one to four bytes', () => {
+  it('handles UTF-8 characters of one to four bytes', async () => {
     // The characters have similar UTF-8 encodings. é and è share their first byte, é and ɩ share their last byte, and
     // 🙂 and 🙃 differ only in the fourth byte.
-    expectSameAsReference(['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃'], sized(1000, 30_000))
+    await expectSameAsReference(['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃'], sized(1000, 30_000))
   })
 
   it.each([
@@ -179,10 +179,10 @@ function matchesOnePass(pattern: string, key: string): boolean {
 it.each([
   ['letters', ['a', 'b', 'c', ':']],
   ['characters of every UTF-8 length', ['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃']],
-])('the glob automaton gives the same results as the backtracking matcher, with %s', (_, letters) => {
+])('the glob automaton gives the same results as the backtracking matcher, with %s', async (_, letters) => {
   const keys = fc.array(fc.constantFrom(...letters, '-', '^', ']'), { maxLength: 10 })
   const patterns = fc.array(fc.constantFrom(...letters, ...SPECIAL), { minLength: 1, maxLength: 70 })
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(
         patterns,

@@ -3,7 +3,7 @@
  * specifications.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { halfSipHash, mix32, xxh32 } from '../../../src/kernel/hash.ts'
 
@@ -50,8 +50,8 @@ describe('xxh32', () => {
     expect(xxh32(sentence, 0, sentence.length, 0)).toBe(0xe2293b2f)
   })
 
-  it('agrees with the specification on any bytes, seed and position', () => {
-    fc.assert(
+  it('agrees with the specification on any bytes, seed and position', async () => {
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 100 }),
         fc.nat(2 ** 32 - 1),
@@ -116,9 +116,9 @@ describe('halfSipHash', () => {
     }
   })
 
-  it('agrees with the reference implementation of HalfSipHash-1-3 for any prefix and bytes', () => {
+  it('agrees with the reference implementation of HalfSipHash-1-3 for any prefix and bytes', async () => {
     const word = fc.nat(2 ** 32 - 1)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), word, word, word, (bytes, low, high, prefix) => {
         const shifted = new Uint8Array(bytes.length + 2)
         shifted.set(bytes, 1)

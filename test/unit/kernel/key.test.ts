@@ -1,6 +1,6 @@
 /** Tests how keys are encoded as bytes, and how they are mapped to partitions. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { xxh32 } from '../../../src/kernel/hash.ts'
 import { encodeKey, partitionOf } from '../../../src/kernel/key.ts'
@@ -19,8 +19,8 @@ function partition(key: string, partitions = 65_536, region = 1): number {
 }
 
 describe('a key', () => {
-  it('is encoded as UTF-8', () => {
-    fc.assert(
+  it('is encoded as UTF-8', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'grapheme' }), (key) => {
         expect(encoded(key)).toEqual(utf8.encode(key))
       }),
@@ -53,10 +53,10 @@ describe('a key', () => {
     expect(encoded(key)).toBeUndefined()
   })
 
-  it('is refused if and only if it is not well-formed Unicode', () => {
+  it('is refused if and only if it is not well-formed Unicode', async () => {
     // Checks with a round trip through TextDecoder, because the types for Node.js 20 lack String.isWellFormed.
     const wellFormed = (key: string): boolean => new TextDecoder().decode(utf8.encode(key)) === key
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 0xd700, max: 0xe0ff }), { maxLength: 8 }), (units) => {
         const key = String.fromCharCode(...units)
         expect(encoded(key) !== undefined).toBe(wellFormed(key))
@@ -67,8 +67,8 @@ describe('a key', () => {
 })
 
 describe('the partition of a key', () => {
-  it('is computed from the whole key if there is no hashtag', () => {
-    fc.assert(
+  it('is computed from the whole key if there is no hashtag', async () => {
+    await fc.assert(
       fc.property(
         fc.string().filter((key) => !key.includes('{')),
         fc.nat(1000),

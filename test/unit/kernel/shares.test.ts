@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { callerOf, Shares } from '../../../src/kernel/memory/shares.ts'
 
@@ -16,9 +16,9 @@ describe('a quota that callers share', () => {
     expect(shares.take('one more')).toBe(true)
   })
 
-  it("tracks each caller's usage correctly through any sequence of takes and releases", () => {
+  it("tracks each caller's usage correctly through any sequence of takes and releases", async () => {
     const steps = fc.array(fc.record({ caller: fc.nat(4), amount: fc.integer({ min: -3, max: 9 }) }))
-    fc.assert(
+    await fc.assert(
       fc.property(steps, fc.integer({ min: 1, max: 64 }), (list, max) => {
         const shares = new Shares(max)
         const held = new Map<string, number>()

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it, vi } from 'vitest'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
@@ -58,7 +58,7 @@ it("any burst of value transfers stays within the node's memory limit, and relea
     size: 'max',
   })
   await fc.assert(
-    fc.asyncProperty(fc.integer({ min: 0, max: 110 }), transfers, async (engineMib, burst) => {
+    fc.property(fc.integer({ min: 0, max: 110 }), transfers, async (engineMib, burst) => {
       const { time, memory, transfer } = nodeWith(engineMib)
       const peaks = await time.until(Promise.all(burst.map((one) => transfer(...one))))
       expect(Math.max(...peaks)).toBeLessThanOrEqual(memory.fullBytes + SHARED_BYTES)

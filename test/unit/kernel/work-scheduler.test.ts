@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { every } from '../../../src/kernel/scheduler.ts'
 import { StreamSlice } from '../../../src/kernel/timing/stream-slice.ts'
@@ -71,7 +71,7 @@ it('keeps a minimum share for work on a saturated node, and half of the time for
 
 it('lets a call wait for one slice at most and starves no task, whatever work there is', async () => {
   const mixes = fc.array(fc.constantFrom(UNHURRIED, CAN_WAIT, 0.7, URGENT), { minLength: 1, maxLength: 6 })
-  const property = fc.asyncProperty(mixes, async (urgencies) => {
+  const property = fc.property(mixes, async (urgencies) => {
     const { shares, longestWaitMs } = await run(urgencies, 'few')
     expect(longestWaitMs).toBeLessThanOrEqual(SLICE_MS + STEP_MS)
     expect(Math.min(...shares)).toBeGreaterThan(0.004)

@@ -1,6 +1,6 @@
 /** Tests the membership invariants that must hold for any gossip messages in any order. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { MembershipEffect } from '../../../src/membership/events.ts'
@@ -29,8 +29,8 @@ const stateArbitrary: fc.Arbitrary<MemberState> = fc
   })
 
 describe('merging two states of a member', () => {
-  it('is commutative, associative and idempotent', () => {
-    fc.assert(
+  it('is commutative, associative and idempotent', async () => {
+    await fc.assert(
       fc.property(stateArbitrary, stateArbitrary, stateArbitrary, (a, b, c) => {
         expect(sameState(joinStates(a, b), joinStates(b, a))).toBe(true)
         expect(sameState(joinStates(joinStates(a, b), c), joinStates(a, joinStates(b, c)))).toBe(true)
@@ -40,8 +40,8 @@ describe('merging two states of a member', () => {
     )
   })
 
-  it("never reverts a final state (left or proven dead), and never lowers the member's counter", () => {
-    fc.assert(
+  it("never reverts a final state (left or proven dead), and never lowers the member's counter", async () => {
+    await fc.assert(
       fc.property(stateArbitrary, stateArbitrary, (a, b) => {
         const joined = joinStates(a, b)
         if (isFinal(a)) expect(isFinal(joined)).toBe(true)
@@ -152,9 +152,9 @@ const eventArbitrary = fc.oneof(
 )
 
 describe('membership with random gossip messages', () => {
-  it("never revives a member that has left or is proven dead, and never lowers a member's counter", () => {
+  it("never revives a member that has left or is proven dead, and never lowers a member's counter", async () => {
     const steps = fc.array(fc.tuple(eventArbitrary, fc.integer({ min: 0, max: 900 })), { maxLength: 60 })
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (events) => {
         const options = resolveMembershipOptions({ queueMax: 16, membersMax: 16 })
         const core = new Membership(SELF, options, new SeededRandom(1), 0)
@@ -192,9 +192,9 @@ describe('membership with random gossip messages', () => {
     )
   })
 
-  it('two nodes reach the same view if they receive the same updates in different orders', () => {
+  it('two nodes reach the same view if they receive the same updates in different orders', async () => {
     const records = fc.array(recordArbitrary, { maxLength: 12 })
-    fc.assert(
+    await fc.assert(
       fc.property(records, fc.nat(), (received, seed) => {
         const views = [received, shuffledBy(received, seed)].map((order) => {
           const core = new Membership(SELF, resolveMembershipOptions(), new SeededRandom(1), 0)

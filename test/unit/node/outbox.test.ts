@@ -1,6 +1,6 @@
 /** Tests the memory limits for replies that are queued for slow readers of the Subscribe and Watch streams. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type ConnectionBudget, FLOOR_BYTES } from '../../../src/kernel/memory/connection-budget.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
@@ -136,7 +136,7 @@ it('slow streams that share their messages keep a place for a third one on a ful
   budget.close()
 })
 
-it('readers get every message at once, however many streams on other connections pause', () => {
+it('readers get every message at once, however many streams on other connections pause', async () => {
   const streams = fc.array(fc.constantFrom(0, 1, 17, Number.POSITIVE_INFINITY), {
     minLength: 500,
     maxLength: 1000,
@@ -161,10 +161,10 @@ it('readers get every message at once, however many streams on other connections
     for (const { outbox } of readers) outbox.close()
     expect([budget.heldBytes, budget.messageBytes, budget.replyBytes]).toEqual([0, 0, 0])
   })
-  fc.assert(property, { numRuns: 10 })
+  await fc.assert(property, { numRuns: 10 })
 })
 
-it('a reply that many streams send is built once, and counts until the last of them has finished', () => {
+it('a reply that many streams send is built once, and counts until the last of them has finished', async () => {
   const property = fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }), (order) => {
     const budget = budgetOf()
     const content = { bytes: 60_000, queueCount: 0 }
@@ -187,7 +187,7 @@ it('a reply that many streams send is built once, and counts until the last of t
     }
     expect([builtCount, budget.heldBytes]).toEqual([1, 0])
   })
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 it('a reply counts at its expanded size while it is sent, and at its stored size while it waits', () => {
@@ -204,7 +204,7 @@ it('a reply counts at its expanded size while it is sent, and at its stored size
 
 it('calls do not wait behind paused streams, whenever they ask and whatever those have taken', async () => {
   const counts = fc.array(fc.integer({ min: 0, max: 500 }), { minLength: 3, maxLength: 3 })
-  const property = fc.asyncProperty(counts, async ([early = 0, before = 0, after = 0]) => {
+  const property = fc.property(counts, async ([early = 0, before = 0, after = 0]) => {
     const time = new VirtualTime()
     let isShort = false
     const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => isShort })

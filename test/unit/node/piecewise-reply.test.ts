@@ -1,6 +1,6 @@
 /** Tests how the streams of Subscribe and Watch send their replies in pieces while they lack room in the budget. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { frameOf } from '../../../src/adapters/grpc/server/reply-frame.ts'
 import { compress } from '../../../src/client/codecs/compression.ts'
@@ -108,7 +108,7 @@ it('readers that begin to wait together with a paused crowd get their replies, w
   })
   const messages = fc.array(message, { minLength: 1, maxLength: 3 })
   // The slower readers are still in the middle of a reply when the crowd is cancelled and they get room.
-  const property = fc.asyncProperty(
+  const property = fc.property(
     messages,
     fc.constantFrom(1, 400),
     fc.nat(70_000),
@@ -166,7 +166,7 @@ it.for(SIZES)(
 )
 
 it('a stream that ends at any moment leaves its reader with a whole reply or none', async () => {
-  const property = fc.asyncProperty(fc.nat(50), fc.constantFrom(...SIZES), async (endMs, bytes) => {
+  const property = fc.property(fc.nat(50), fc.constantFrom(...SIZES), async (endMs, bytes) => {
     const { time, budget, open, pause } = fullNode()
     pause(50)
     const { outbox, seen } = open()
@@ -241,7 +241,7 @@ it.for([
 )
 
 it.for(SIZES)('a reader that gets room in the middle of a value of %i bytes gets the rest', async (bytes) => {
-  const property = fc.asyncProperty(fc.nat(400), async (roomAtMs) => {
+  const property = fc.property(fc.nat(400), async (roomAtMs) => {
     const { time, budget, open, pause } = fullNode()
     const crowd = pause(50)
     const readers = Array.from({ length: 50 }, () => open(undefined, 30))

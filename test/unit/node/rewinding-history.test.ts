@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { decodeCursor } from '../../../src/client/watches/cursor.ts'
 import { RewindingHistory } from '../../../src/node/gateway/rewinding-history.ts'
@@ -12,7 +12,7 @@ const action = fc.oneof(
   fc.constantFrom(1, 1, 1, 0, 2, -1, 5, -5),
 )
 
-it('a cursor precedes exactly the later changes, and skips all other records that it can', () => {
+it('a cursor precedes exactly the later changes, and skips all other records that it can', async () => {
   const property = fc.property(fc.array(action, { size: 'medium' }), (actions) => {
     const history = new RewindingHistory(LOGS, FROM)
     const log: (LogPosition & { isChange: boolean })[] = []
@@ -42,7 +42,7 @@ it('a cursor precedes exactly the later changes, and skips all other records tha
       expect(decodeCursor(change.snapshot.cursor, LOGS)).toEqual(expected)
     }
   })
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 it('a cursor leaves out a partition in which the watch has not begun', () => {

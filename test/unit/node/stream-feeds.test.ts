@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it, vi } from 'vitest'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { compress } from '../../../src/client/codecs/compression.ts'
@@ -140,7 +140,7 @@ it.for(FORMS)('the watchers of a change share one value, which the budget counts
 it('each watcher gets its own keys, values and cursors, whichever changes it shares', async () => {
   const set = fc.record({ key: fc.constantFrom('a', 'b'), fill: fc.nat(1), form: fc.constantFrom(...FORMS) })
   const watcher = fc.record({ sets: fc.array(set, { maxLength: 4 }), acceptLz4: fc.boolean() })
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(watcher, { maxLength: 5 }),
     fc.array(fc.nat(4)),
     async (all, order) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { channelOf, keyOf, nameOf } from '../../../src/proxy/data/names.ts'
 import { binaryOf } from '../../../src/proxy/resp/reply.ts'
@@ -8,8 +8,8 @@ const piece = fc
   .constantFrom('*', '€', '😀', '\ufeff', '\u{10fe2a}', '\u{10feff}', '\u{10ff00}')
   .map(binaryOf)
 
-it('the proxy converts any byte string to a valid key or channel name and back without loss', () => {
-  fc.assert(
+it('the proxy converts any byte string to a valid key or channel name and back without loss', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.oneof(byte, piece, fc.constant('\xed\xa0\x80')) }), (name) => {
       for (const text of [keyOf(name), channelOf(name)])
         expect(nameOf(Buffer.from(text).toString())).toBe(name)

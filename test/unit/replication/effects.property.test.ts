@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -40,8 +40,8 @@ function expectId(
 }
 
 describe('encoding the logged result of a write (effect)', () => {
-  it('a `set` round-trips, even from the middle of a larger buffer', () => {
-    fc.assert(
+  it('a `set` round-trips, even from the middle of a larger buffer', async () => {
+    await fc.assert(
       fc.property(
         id,
         key,
@@ -104,8 +104,8 @@ describe('encoding the logged result of a write (effect)', () => {
     )
   })
 
-  it('a removal, an expiry change and a clear round-trip', () => {
-    fc.assert(
+  it('a removal, an expiry change and a clear round-trip', async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(2, 3, 4, 5, 6),
         id,

@@ -1,6 +1,6 @@
 /** Tests when `LogShipping` sends pending log records to each peer. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeEach, expect, it } from 'vitest'
 import type { LogSender, LogSenderParts } from '../../../src/replication/followers/log-sender.ts'
 import { LogShipping } from '../../../src/replication/followers/log-shipping.ts'
@@ -99,7 +99,7 @@ it('a primary sends no extra frames from its flush timer while writes are freque
 it('a primary sends each log record to every follower within 4 ms, for any timing of the writes', async () => {
   const write = fc.tuple(fc.constantFrom('one', 'quorum', 'all'), fc.integer({ min: 1, max: 20 }))
   await fc.assert(
-    fc.asyncProperty(fc.array(write), async (writes) => {
+    fc.property(fc.array(write), async (writes) => {
       const lateRecords: number[] = []
       for (const [durability, quarters] of writes) {
         const loggedMs = time.monotonicMs()

@@ -3,7 +3,7 @@
  * operations.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -39,9 +39,9 @@ const rule: fc.Arbitrary<AccessRule> = fc.record({
 })
 
 describe('an operation', () => {
-  it('is allowed exactly when a reference implementation of the access rules allows it', () => {
+  it('is allowed exactly when a reference implementation of the access rules allows it', async () => {
     const seen = { allowed: 0, refused: 0 }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(rule, { maxLength: 5 }), fc.subarray(ROLES), fc.nat(), (rules, roles, seed) => {
         const requests = new RequestMaker(new SeededRandom(seed), { keys: 12, partitions: 4, regions: 2 })
         const queue = new RequestQueue(100)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { bodyOf, CHAIN_START, type ChainEnd, hashOf, lineAfter } from '../../../src/security/audit-chain.ts'
 import { AuditCheck, type AuditVerdict } from '../../../src/security/audit-check.ts'
@@ -58,10 +58,10 @@ describe('the check of an audit log', () => {
     expect(checked(lines).findings).toMatchObject([{ kind: 'missing', first: 4, last: 5 }])
   })
 
-  it('detects a modified, removed, repeated or swapped line, unless it is the last line', () => {
+  it('detects a modified, removed, repeated or swapped line, unless it is the last line', async () => {
     const lines = chain(8)
     const line = fc.integer({ min: 1, max: lines.length - 2 })
-    fc.assert(
+    await fc.assert(
       fc.property(
         line,
         fc.nat(),

@@ -1,6 +1,6 @@
 /** Tests `RequestQueue`, which keeps the requests of one client in the order in which they were sent. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { RequestQueue } from '../../../src/server/request-queue.ts'
@@ -118,7 +118,7 @@ it("RequestQueue copies a frame out of the caller's buffer only if some operatio
   expect([queue.arrivedMs, ...processFrame(queue)]).toEqual([7, 5, 6])
 })
 
-it('RequestQueue reuses no buffer while its frame waits or runs, or after an operation has kept it', () => {
+it('RequestQueue reuses no buffer while its frame waits or runs, or after an operation has kept it', async () => {
   const step = fc.record({
     client: fc.nat(2),
     action: fc.constantFrom('receive', 'receive', 'keep', 'finish', 'finish'),
@@ -148,5 +148,5 @@ it('RequestQueue reuses no buffer while its frame waits or runs, or after an ope
         expect(Buffer.compare(body ?? Buffer.of(), frame ?? Buffer.of())).toBe(0)
     }
   })
-  fc.assert(property, { numRuns: 50 })
+  await fc.assert(property, { numRuns: 50 })
 })

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Announcements } from '../../../src/sites/announcements.ts'
 import type { AnnouncementsAnswer } from '../../../src/wire/site-requests.ts'
@@ -19,7 +19,7 @@ function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0
   return { place, lost: [], announced: announced.slice(from), highest: log.length + 1 }
 }
 
-test('a tag invalidation affects a value from another site only if that site wrote the value without knowing of it', () => {
+test('a tag invalidation affects a value from another site only if that site wrote the value without knowing of it', async () => {
   const announcement = fc.tuple(fc.constantFrom(1, 2), fc.constantFrom('a', 'b', 'c', 'd', ''))
   const property = fc.property(
     fc.array(announcement),
@@ -40,7 +40,7 @@ test('a tag invalidation affects a value from another site only if that site wro
       })
     },
   )
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 test("a site assumes that an invalidation affects every tag once it has forgotten the invalidation's details", () => {

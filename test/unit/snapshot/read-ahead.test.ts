@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { partitionKey, partitionRange, recordKey } from '../../../src/snapshot/layout.ts'
 import { CHUNK_BYTES, ReadAhead, type RecordSource } from '../../../src/snapshot/read-ahead.ts'
@@ -60,26 +60,21 @@ describe('reading ahead', () => {
     const size = fc.oneof(fc.nat(2000), fc.integer({ min: CHUNK_BYTES >> 1, max: CHUNK_BYTES + 9 }))
     const sizes = fc.array(fc.array(size, { maxLength: 4 }), { minLength: 1, maxLength: 12 })
     await fc.assert(
-      fc.asyncProperty(
-        sizes,
-        sizes,
-        fc.array(fc.nat(60), { maxLength: 2 }),
-        async (first, second, damage) => {
-          const store = new CountingStore()
-          store.fill(IDS[0], first)
-          store.fill(IDS[1], second)
-          const keys = [...store.entries.keys()]
-          for (const at of damage) store.damaged.add(keys[at % keys.length] as string)
-          const ahead = new ReadAhead(store)
-          const reads = first.flatMap((_, partition) => IDS.map((id) => [id, partition] as const))
-          const [expected, given] = await Promise.all(
-            [store, ahead].map((source) =>
-              Promise.all(reads.map(([id, partition]) => partitionIn(source, id, partition))),
-            ),
-          )
-          expect(given).toEqual(expected)
-        },
-      ),
+      fc.property(sizes, sizes, fc.array(fc.nat(60), { maxLength: 2 }), async (first, second, damage) => {
+        const store = new CountingStore()
+        store.fill(IDS[0], first)
+        store.fill(IDS[1], second)
+        const keys = [...store.entries.keys()]
+        for (const at of damage) store.damaged.add(keys[at % keys.length] as string)
+        const ahead = new ReadAhead(store)
+        const reads = first.flatMap((_, partition) => IDS.map((id) => [id, partition] as const))
+        const [expected, given] = await Promise.all(
+          [store, ahead].map((source) =>
+            Promise.all(reads.map(([id, partition]) => partitionIn(source, id, partition))),
+          ),
+        )
+        expect(given).toEqual(expected)
+      }),
       { numRuns: sized(20, 60) },
     )
   })

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { HistoryOperation } from '../../../src/testing/history.ts'
 import { checkLinearizability } from '../../../src/testing/linearizability.ts'
@@ -35,8 +35,8 @@ function mutate(history: readonly HistoryOperation[], which: number, value: numb
 }
 
 describe('the linearizability checker', () => {
-  it('accepts any history of a correct register, however its operations overlap', () => {
-    fc.assert(
+  it('accepts any history of a correct register, however its operations overlap', async () => {
+    await fc.assert(
       fc.property(fc.array(drawn(), { maxLength: 40 }), (operations) => {
         expect(checkLinearizability(recordFromRegister(withDistinctTimes(operations))).verdict).toBe(
           'linearizable',
@@ -46,9 +46,9 @@ describe('the linearizability checker', () => {
     )
   })
 
-  it('agrees with a brute-force checker on small histories, whether correct or tampered with', () => {
+  it('agrees with a brute-force checker on small histories, whether correct or tampered with', async () => {
     let rejected = 0
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(drawn(), { minLength: 1, maxLength: 6 }),
         fc.nat({ max: 20 }),

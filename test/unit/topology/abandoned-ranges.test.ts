@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { isAbandoned, withAbandoned } from '../../../src/topology/abandoned-ranges.ts'
@@ -19,7 +19,7 @@ it.each([
   [16_385, 0],
 ])(
   'a recovery with data loss marks only lost log positions as abandoned (%i partitions)',
-  (partitionCount, rangesMax) => {
+  async (partitionCount, rangesMax) => {
     const play = (lostCounts: number[]): void => {
       let record = FIRST
       const history: LogPosition[] = [{ epoch: 0, sequence: 0 }]
@@ -37,6 +37,6 @@ it.each([
         if (round < rangesMax) expect(lost.filter((end) => !isAbandoned(record, end))).toEqual([])
       })
     }
-    fc.assert(fc.property(fc.array(fc.nat(4)), play))
+    await fc.assert(fc.property(fc.array(fc.nat(4)), play))
   },
 )

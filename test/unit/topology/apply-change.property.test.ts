@@ -5,7 +5,7 @@
  */
 
 import assert from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Epoch, Incarnation } from '../../../src/kernel/ids.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
@@ -341,9 +341,9 @@ function withoutState({ state: _, ...node }: NodeRecord): Omit<NodeRecord, 'stat
 const steps = fc.array(fc.tuple(fc.nat(27), fc.nat(1000), fc.nat(1000)), { minLength: 40, maxLength: 120 })
 
 describe('random sequences of topology changes', () => {
-  it('the topology stays consistent, and no takeover loses an acknowledged write', () => {
+  it('the topology stays consistent, and no takeover loses an acknowledged write', async () => {
     const seen = { promotions: 0, takeovers: 0, blocked: 0, recoveries: 0, replaced: 0 }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 2, max: 5 }), steps, (nodes, list) => {
         const world = new World(nodes)
         for (const step of list) {
@@ -361,8 +361,8 @@ describe('random sequences of topology changes', () => {
     expect(Math.min(...Object.values(seen))).toBeGreaterThan(sized(0, 20))
   })
 
-  it('acknowledged writes can be lost if partitions do not remember their previous in-sync sets', () => {
-    const random = fc.sample(steps, { numRuns: sized(400, 2000), seed: 1 })
+  it('acknowledged writes can be lost if partitions do not remember their previous in-sync sets', async () => {
+    const random = await fc.sample(steps, { numRuns: sized(400, 2000), seed: 1 })
     const broken: BrokenRules = new Set(['unsettled-sets'])
     const losing = random.some((list) => {
       const world = new World(5, broken)

@@ -6,7 +6,7 @@
  * - Every topology and every change survives encoding and decoding.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import { applyAll, applyChange, isRefused } from '../../../src/topology/apply-change.ts'
@@ -162,10 +162,10 @@ function omitState({ state, ...node }: ReturnType<typeof nodeNamed>): Omit<typeo
 }
 
 describe('jobs in the topology', () => {
-  it('a job never has two unfinished runs, and no run ends twice', () => {
+  it('a job never has two unfinished runs, and no run ends twice', async () => {
     let taken = 0
     const step: fc.Arbitrary<Step> = fc.tuple(fc.nat(11), fc.nat(5), fc.nat(5), fc.nat(1000))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 150 }), (steps) => {
         const world = new World()
         for (const one of steps) world.step(one)

@@ -3,7 +3,7 @@
  * consistent.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import type {
@@ -195,8 +195,8 @@ function refusal(topology: Topology): string {
 const REFUSALS = new Set(['PROTOCOL_ERROR', 'VERSION_MISMATCH'])
 
 describe('encoding and decoding a topology', () => {
-  it('the encoding for nodes round-trips unchanged', () => {
-    fc.assert(
+  it('the encoding for nodes round-trips unchanged', async () => {
+    await fc.assert(
       fc.property(anyTopology, (topology) => {
         expect(decodeTopology(encodeTopology(topology, 'node'))).toEqual(topology)
       }),
@@ -308,11 +308,11 @@ describe('encoding and decoding a topology', () => {
     }
   })
 
-  it('the decoder either refuses corrupted bytes or returns a consistent topology', () => {
+  it('the decoder either refuses corrupted bytes or returns a consistent topology', async () => {
     const random = new SeededRandom(6)
-    const valid = fc
-      .sample(anyTopology, { numRuns: sized(20, 50), seed: 6 })
-      .map((one) => encodeTopology(one, 'node'))
+    const valid = (await fc.sample(anyTopology, { numRuns: sized(20, 50), seed: 6 })).map((one) =>
+      encodeTopology(one, 'node'),
+    )
     let accepted = 0
     for (let i = 0; i < sized(2000, 60_000); i++) {
       const bytes =

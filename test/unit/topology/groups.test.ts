@@ -1,6 +1,6 @@
 /** Tests changes of placement groups on the topology record, without running nodes. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { cancelledRing, ringChange } from '../../../src/control/rebalance/ring-change.ts'
 import type { NodeId } from '../../../src/kernel/ids.ts'
@@ -22,7 +22,7 @@ const created: TopologyChange = {
   group: { name: 'more', replicationFactor: 2, partitionCount: 5, nodes: NAMES.slice(2) },
 }
 
-it('each partition ends up on the nodes of its placement group, after any group changes or a cancelled join', () => {
+it('each partition ends up on the nodes of its placement group, after any group changes or a cancelled join', async () => {
   const steps = fc.array(fc.tuple(fc.nat(1), placings, fc.nat(4)), { minLength: 1, maxLength: 4 })
   const property = fc.property(steps, fc.boolean(), (changes, cancels) => {
     const cluster = new RebalanceCluster({ nodes: 4, partitions: 6 })
@@ -46,7 +46,7 @@ it('each partition ends up on the nodes of its placement group, after any group 
       false,
     )
   })
-  fc.assert(property, { numRuns: sized(8, 25) })
+  await fc.assert(property, { numRuns: sized(8, 25) })
 })
 
 it('a group change is refused if it is outdated or invalid, or the feature level is too low', () => {

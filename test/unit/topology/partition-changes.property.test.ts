@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
@@ -56,11 +56,11 @@ class Stream {
   }
 }
 
-it('a client has the newest partition table even if several nodes push topology changes at different speeds', () => {
+it('a client has the newest partition table even if several nodes push topology changes at different speeds', async () => {
   const records = history()
   expect(records.length).toBeGreaterThan(15)
   const seen = records.map(clientViewOf)
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(2), fc.integer({ min: 1, max: 12 })), { minLength: 1, maxLength: 60 }),
       (pushes) => {

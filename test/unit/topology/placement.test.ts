@@ -3,7 +3,7 @@
  * replicas may move when nodes join or leave.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { NodeId } from '../../../src/kernel/ids.ts'
 import { applyAll } from '../../../src/topology/apply-change.ts'
@@ -99,8 +99,8 @@ describe('the placement of a new cluster', () => {
     }
   })
 
-  it('puts the copies of a partition into as many zones as it can', () => {
-    fc.assert(
+  it('puts the copies of a partition into as many zones as it can', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 4 })), { minLength: 1, maxLength: 10 }),
         fc.integer({ min: 1, max: 5 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { RecordHasher } from '../../../src/consensus/record-hash.ts'
 import type { Epoch, RegionId } from '../../../src/kernel/ids.ts'
@@ -59,20 +59,23 @@ const STEPS: readonly ((topology: Topology, p: number) => Topology)[] = [
 ]
 
 describe('the incremental topology encoder', () => {
-  it.each(['node', 'client'] as const)('produces the same %s encoding as `encodeTopology`', (audience) => {
-    const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
-    fc.assert(
-      fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
-        const encoder = new RecordEncoder(audience)
-        let topology = FIRST
-        for (const [kind, p] of steps) {
-          const changed = STEPS[kind]?.(topology, p % topology.partitions.length) ?? topology
-          topology = { ...changed, epoch: (topology.epoch + 1) as Epoch }
-          expect(encoder.encode(topology)).toEqual(encodeTopology(topology, audience))
-        }
-      }),
-    )
-  })
+  it.each(['node', 'client'] as const)(
+    'produces the same %s encoding as `encodeTopology`',
+    async (audience) => {
+      const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
+      await fc.assert(
+        fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
+          const encoder = new RecordEncoder(audience)
+          let topology = FIRST
+          for (const [kind, p] of steps) {
+            const changed = STEPS[kind]?.(topology, p % topology.partitions.length) ?? topology
+            topology = { ...changed, epoch: (topology.epoch + 1) as Epoch }
+            expect(encoder.encode(topology)).toEqual(encodeTopology(topology, audience))
+          }
+        }),
+      )
+    },
+  )
 
   it('does not modify the bytes that it returned earlier', () => {
     const encoder = new RecordEncoder('node')
@@ -83,9 +86,9 @@ describe('the incremental topology encoder', () => {
 })
 
 describe('the hash of a topology', () => {
-  it("depends only on the topology's content, not on the topologies that were hashed before", () => {
+  it("depends only on the topology's content, not on the topologies that were hashed before", async () => {
     const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 30 }), (steps) => {
         const hasher = new RecordHasher()
         let topology: Topology = { ...FIRST, featureLevel: 4 }

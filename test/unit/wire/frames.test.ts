@@ -4,7 +4,7 @@
  */
 
 import { resolve } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
@@ -34,8 +34,8 @@ function refusal(message: Uint8Array): string {
 }
 
 describe('a frame', () => {
-  it('decodes to its original type and payload', () => {
-    fc.assert(
+  it('decodes to its original type and payload', async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(...Object.values(FrameType)),
         fc.oneof(

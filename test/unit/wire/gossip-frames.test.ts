@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
@@ -75,8 +75,8 @@ const MEMBER: MemberRecord = {
 }
 
 describe('gossip frames', () => {
-  it('are read as they were written', () => {
-    fc.assert(
+  it('are read as they were written', async () => {
+    await fc.assert(
       fc.property(topology, message, (mark, said) => {
         const read = decodeGossip(openFrame(encodeGossip(mark, said)))
         expect(read).toEqual({ topology: mark, message: said })
@@ -85,8 +85,8 @@ describe('gossip frames', () => {
     )
   })
 
-  it('a frame counts as an answer if and only if its type is 0x80 or higher', () => {
-    fc.assert(
+  it('a frame counts as an answer if and only if its type is 0x80 or higher', async () => {
+    await fc.assert(
       fc.property(message, (said) => {
         const [type] = openFrame(encodeGossip(NO_TOPOLOGY, said))
         expect(isGossipAnswer(said)).toBe((type ?? 0) >= 0x80)
@@ -140,11 +140,11 @@ describe('gossip frames', () => {
     expect(() => decodeGossip(kind)).toThrow(/unknown kind/)
   })
 
-  it('decoding corrupted bytes either gives a well-formed message or throws PROTOCOL_ERROR', () => {
+  it('decoding corrupted bytes either gives a well-formed message or throws PROTOCOL_ERROR', async () => {
     const random = new SeededRandom(7)
-    const valid = fc
-      .sample(message, { seed: 3, numRuns: 200 })
-      .map((said) => openFrame(encodeGossip(NO_TOPOLOGY, said)))
+    const valid = (await fc.sample(message, { seed: 3, numRuns: 200 })).map((said) =>
+      openFrame(encodeGossip(NO_TOPOLOGY, said)),
+    )
     let refused = 0
     for (let i = 0; i < sized(1000, 20_000); i++) {
       const bytes =

@@ -3,7 +3,7 @@
  * versions and malformed frames.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { CacheError, ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
@@ -61,7 +61,7 @@ const hex = (digits: number): fc.Arbitrary<string> =>
   fc.string({ unit: fc.constantFrom(...'0123456789abcdef'), minLength: digits, maxLength: digits })
 
 describe('a HELLO frame', () => {
-  it('round-trips unchanged', () => {
+  it('round-trips unchanged', async () => {
     const hello = fc.record<Hello>({
       versionMin: fc.constant(PROTOCOL_VERSION_MIN),
       versionMax: fc.integer({ min: PROTOCOL_VERSION_MAX, max: 0xffff }),
@@ -73,7 +73,7 @@ describe('a HELLO frame', () => {
       token: short,
       timeoutMs: fc.nat(),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(hello, (sent) => {
         expect(decodeHello(readerAfterType(encodeHello(sent), FrameType.hello))).toEqual(sent)
       }),

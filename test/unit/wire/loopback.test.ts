@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
@@ -33,7 +33,7 @@ describe('an in-process loopback stream', () => {
     const held = fc.array(fc.boolean(), { minLength: 1, maxLength: 40 })
     const bursts = fc.array(fc.nat(6), { minLength: 1, maxLength: 12 })
     await fc.assert(
-      fc.asyncProperty(held, bursts, async (answers, sizes) => {
+      fc.property(held, bursts, async (answers, sizes) => {
         let asked = 0
         const time = new HeldTime(() => answers[asked++ % answers.length] as boolean)
         const network = new LoopbackNetwork(time)

@@ -2,7 +2,7 @@
  * Tests that each operation in a REQUEST frame is decoded as it was written, and that malformed operations are refused.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -544,9 +544,9 @@ function readerAfterHeader(body: Uint8Array): ByteReader {
 }
 
 describe('operations', () => {
-  it('are decoded from a frame in order, into one reused object', () => {
+  it('are decoded from a frame in order, into one reused object', async () => {
     const op = new Operation()
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(anySample, { maxLength: 12 }), (samples) => {
         const body = request(samples)
         const r = readerAfterHeader(body)
@@ -560,9 +560,9 @@ describe('operations', () => {
     )
   })
 
-  it('are refused if they are truncated at any point', () => {
+  it('are refused if they are truncated at any point', async () => {
     const op = new Operation()
-    fc.assert(
+    await fc.assert(
       fc.property(anySample, fc.nat(), (sample, cut) => {
         const body = request([sample])
         const end = HEADER_BYTES + (cut % (body.length - HEADER_BYTES))
@@ -650,10 +650,12 @@ describe('a malformed request', () => {
     ).toContain('ends in the middle')
   })
 
-  it('the decoder never returns offsets outside the frame', () => {
+  it('the decoder never returns offsets outside the frame', async () => {
     const random = new SeededRandom(3)
     const op = new Operation()
-    const valid = fc.sample(anySample, { numRuns: 200, seed: 4 }).map((sample) => request([sample, sample]))
+    const valid = (await fc.sample(anySample, { numRuns: 200, seed: 4 })).map((sample) =>
+      request([sample, sample]),
+    )
     let accepted = 0
     for (let i = 0; i < sized(4000, 200_000); i++) {
       const body = valid[i % valid.length] ?? new Uint8Array(0)

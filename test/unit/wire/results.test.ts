@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
@@ -41,7 +41,7 @@ describe('the result of an operation', () => {
     for (const status of Object.values(plain)) expect(status).toBeLessThan(error)
   })
 
-  it('holds the metadata of an entry', () => {
+  it('holds the metadata of an entry', async () => {
     const time = fc.oneof(fc.constant(0), fc.double({ min: 0, max: 1e14, noNaN: true }))
     const anyMeta = fc.record<EntryMeta>({
       partitionEpoch: fc.nat(),
@@ -50,7 +50,7 @@ describe('the result of an operation', () => {
       expiresAtMs: time,
       staleAtMs: time,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(anyMeta, (meta) => {
         const w = new ByteWriter()
         writeEntryMeta(w, meta)

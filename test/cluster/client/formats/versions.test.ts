@@ -7,7 +7,7 @@
  * 3. After `removeOldVersions`, no entry has an older format version. This includes stale entries.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Cache, RegionOptions } from '../../../../src/index.ts'
 import { openOwnCluster, shareCluster } from '../../../support/clients/client-on-cluster.ts'
@@ -178,7 +178,7 @@ it('an old value never reappears when a write, delete, expiry or eviction races 
     delayMs: fc.nat(25),
   })
   let written = 0
-  const property = fc.asyncProperty(fc.array(step, { minLength: 2, maxLength: 6 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 2, maxLength: 6 }), async (steps) => {
     let expected: number | undefined = ++written
     await run(old.set('k', expected, { tags: 't' }))
     for (const { action, isOld, delayMs } of steps) {

@@ -3,7 +3,7 @@
  * or stale.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { createTestCluster } from '../../../../src/testing/test-cluster.ts'
 import { sized } from '../../../support/runner/test-size.ts'
@@ -50,7 +50,7 @@ const scenario = fc.record({
 })
 
 it('getOrSet and getOrSetMany agree with a reference model for random calls, and give each caller its own copy', async () => {
-  const property = fc.asyncProperty(scenario, async ({ hasGrace, nearCache, steps }) => {
+  const property = fc.property(scenario, async ({ hasGrace, nearCache, steps }) => {
     const cluster = await createTestCluster({ nodes: 1 })
     try {
       const cache = await cluster.connect({ nearCache })

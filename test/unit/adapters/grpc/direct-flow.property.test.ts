@@ -8,7 +8,7 @@ import assert from 'node:assert/strict'
 import type { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { setImmediate as turn } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import type { Carrier } from '../../../../src/adapters/grpc/carrier.ts'
 import { WINDOW_BYTES } from '../../../../src/adapters/grpc/channel-options.ts'
@@ -132,7 +132,7 @@ const step = fc.record({
 })
 
 it('a direct connection delivers every frame complete and in order, and then closes cleanly', async () => {
-  const property = fc.asyncProperty(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
+  const property = fc.property(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
     const { ends, accepted, settle } = connectedPair()
     for (const { side, kind, size } of steps) {
       const end = ends[side]
@@ -167,7 +167,7 @@ it('streams that stop reading for the budget finish their work, even if window u
     replyBytes: fc.constantFrom(100, 300_000),
     readBytes: fc.constantFrom(8192, 100_000, 1 << 30),
   })
-  const property = fc.asyncProperty(kinds, async ({ count, requestBytes, replyBytes, readBytes }) => {
+  const property = fc.property(kinds, async ({ count, requestBytes, replyBytes, readBytes }) => {
     const time = new VirtualTime()
     const budget = budgetOf(time, { limitBytes: 2 ** 28, isReserveLow: () => true })
     // Other connections hold nearly all that the budget allows, so that only one of these can grow at a time.

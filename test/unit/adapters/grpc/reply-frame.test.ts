@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { frameOf } from '../../../../src/adapters/grpc/server/reply-frame.ts'
 import { dataOf, type StreamReply } from '../../../../src/wire/services/cache-streams.ts'
@@ -21,7 +21,7 @@ it.for<[string, fc.Arbitrary<StreamReply>]>([
   ['Watch', fc.record({ gap: fc.constant({}), cursor: name })],
 ])(
   'the frame around the data of a reply of %s gives the bytes that grpc-js would send',
-  ([method, replies]) => {
+  async ([method, replies]) => {
     const property = fc.property(replies, (reply) => {
       const { head, tail } = frameOf(reply, (one) => encodeReply(method, one))
       const bytes = Buffer.concat([head, dataOf(reply), tail])
@@ -29,6 +29,6 @@ it.for<[string, fc.Arbitrary<StreamReply>]>([
       expect([bytes[0], bytes.readUInt32BE(1)]).toEqual([0, expected.length])
       expect(bytes.subarray(5).equals(expected)).toBe(true)
     })
-    fc.assert(property)
+    await fc.assert(property)
   },
 )

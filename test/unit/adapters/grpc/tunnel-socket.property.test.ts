@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { TunnelSocket } from '../../../../src/adapters/grpc/tunnel-socket.ts'
 import { openFrame } from '../../../../src/wire/frames.ts'
@@ -37,7 +37,7 @@ function slowTunnel(onSend = () => {}) {
 it('delivers all writes in order, and queues less than 200 KiB for a slow reader', async () => {
   const step = fc.oneof(fc.nat(20), fc.nat(400 * KIB), fc.constant('drain'))
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 10 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 10 }), async (steps) => {
       const { tunnel, socket, received, drain } = slowTunnel(() =>
         expect(tunnel.queuedBytes).toBeLessThan(200 * KIB),
       )

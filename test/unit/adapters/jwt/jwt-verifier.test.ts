@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type JWTPayload, SignJWT } from 'jose'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { JwtVerifier } from '../../../../src/adapters/jwt/jwt-verifier.ts'
@@ -181,7 +181,7 @@ describe('a token', () => {
         .map((one) => Buffer.from(JSON.stringify(one)).toString('base64url')),
     )
     await fc.assert(
-      fc.asyncProperty(fc.array(part, { maxLength: 5 }), async (parts) => {
+      fc.property(fc.array(part, { maxLength: 5 }), async (parts) => {
         expect(await refusal(verifier, parts.join('.'))).toMatch(/^UNAUTHENTICATED/)
       }),
       { numRuns: sized(100, 500) },

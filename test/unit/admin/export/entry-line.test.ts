@@ -1,5 +1,5 @@
 import { deepStrictEqual } from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type EntryLine, EntryLines, endLine, headLine } from '../../../../src/admin/export/entry-line.ts'
 import { compress } from '../../../../src/client/codecs/compression.ts'
@@ -111,7 +111,7 @@ describe('the export line of an entry', () => {
     }
   })
 
-  it('round-trips any value that a client can store, byte for byte', () => {
+  it('round-trips any value that a client can store, byte for byte', async () => {
     const anything = fc.anything({
       withBigInt: true,
       withMap: true,
@@ -122,7 +122,7 @@ describe('the export line of an entry', () => {
       stringUnit: 'binary',
       maxDepth: 4,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(anything, fc.boolean(), (value, compressed) => {
         const raw = stored(value, codecOf('msgpack', compressed ? 16 : Number.POSITIVE_INFINITY))
         const again = read(write(raw)).value
@@ -133,8 +133,8 @@ describe('the export line of an entry', () => {
     )
   })
 
-  it('round-trips any bytes with any codec', () => {
-    fc.assert(
+  it('round-trips any bytes with any codec', async () => {
+    await fc.assert(
       fc.property(fc.nat(0xff), fc.uint8Array({ maxLength: 40 }), (codec, bytes) => {
         const again = read(write(new RawValue(codec, bytes))).value
         deepStrictEqual(decompressedIfPossible(again), decompressedIfPossible(new RawValue(codec, bytes)))

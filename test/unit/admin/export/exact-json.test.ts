@@ -1,12 +1,12 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseExactJson } from '../../../../src/admin/export/exact-json.ts'
 
 const refuse = (text: string): unknown => parseExactJson(text, 'refuse', '').value
 
 describe('parseExactJson', () => {
-  it('accepts every double that `JSON.stringify` writes', () => {
-    fc.assert(
+  it('accepts every double that `JSON.stringify` writes', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), fc.double({ noNaN: true, noDefaultInfinity: true }), (value, number) => {
         const text = JSON.stringify([value, number, 'id 1234567890123456789 \\"1e999'])
         expect(refuse(text)).toEqual(JSON.parse(text))

@@ -1,5 +1,5 @@
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { readLines, type TextLine } from '../../../../src/admin/export/line-reader.ts'
 
@@ -15,7 +15,7 @@ async function linesOf(chunks: readonly Uint8Array[]): Promise<TextLine[]> {
 describe('readLines', () => {
   it('returns the same lines however the input is split into chunks', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.string({ unit: 'grapheme' }).map((text) => text.replace(/[\r\n]/g, ' '))),
         fc.array(fc.nat(10), { minLength: 1 }),
         async (texts, cuts) => {

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { fromTaggedJson, NO_FORM, toTaggedJson } from '../../../../src/admin/export/tagged-json.ts'
 import { sized } from '../../../support/runner/test-size.ts'
@@ -71,7 +71,7 @@ describe('JSON with type tags', () => {
       expect(textOf(value)).toBe('no form')
   })
 
-  it('round-trips every value that it can represent', () => {
+  it('round-trips every value that it can represent', async () => {
     const anything = fc.anything({
       withBigInt: true,
       withMap: true,
@@ -84,7 +84,7 @@ describe('JSON with type tags', () => {
       key: fc.oneof(fc.constantFrom('$date', '$$x', '$map', '__proto__', 'a'), fc.string()),
     })
     let withForm = 0
-    fc.assert(
+    await fc.assert(
       fc.property(anything, (value) => {
         const text = textOf(value)
         if (text === 'no form') return

@@ -1,12 +1,12 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseExpiryMs, parseTimeMs, parseTtlMs } from '../../../../src/admin/export/times.ts'
 
 const NOW_MS = Date.UTC(2026, 11, 19)
 
 describe('parseTimeMs', () => {
-  it('parses the `toISOString` output of any date', () => {
-    fc.assert(
+  it('parses the `toISOString` output of any date', async () => {
+    await fc.assert(
       fc.property(fc.date({ noInvalidDate: true }), (date) => {
         expect(parseTimeMs(date.toISOString(), 'it')).toBe(date.getTime())
       }),

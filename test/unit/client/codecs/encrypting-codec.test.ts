@@ -1,6 +1,6 @@
 import { deepStrictEqual } from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { RegionHandle } from '../../../../src/client/calls/target.ts'
 import { keyIdOf } from '../../../../src/client/codecs/encrypted-value.ts'
@@ -63,7 +63,7 @@ describe('encrypted values', () => {
   it('are decrypted to the original value, whatever its type', async () => {
     const writer = await codecWith(['k1'])
     const reader = await codecWith(['k2', 'k1'])
-    fc.assert(
+    await fc.assert(
       fc.property(value, fc.string({ minLength: 1, unit: 'grapheme', maxLength: 50 }), (given, key) => {
         deepStrictEqual(decrypt(reader, encrypt(writer, given, key), key), given)
       }),

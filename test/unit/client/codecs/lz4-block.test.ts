@@ -1,7 +1,7 @@
 /** Compares the JavaScript implementations of LZ4 with lz4-napi, on generated content and on damaged blocks. */
 
 import { createHash } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import * as native from 'lz4-napi'
 import { describe, expect, it } from 'vitest'
 import * as portable from '../../../../src/client/codecs/lz4-block.ts'
@@ -44,8 +44,8 @@ function contentOf(lz4: Pick<typeof portable, 'uncompressSync'>, block: Buffer):
 }
 
 describe('LZ4 without the native package', () => {
-  it('reads and writes the blocks of lz4-napi', () => {
-    fc.assert(
+  it('reads and writes the blocks of lz4-napi', async () => {
+    await fc.assert(
       fc.property(content, (raw) => {
         const own = portable.compressSync(raw)
         expect(native.uncompressSync(own).equals(raw)).toBe(true)
@@ -56,9 +56,9 @@ describe('LZ4 without the native package', () => {
     )
   })
 
-  it('reads a block in pieces of any sizes, and can skip some of them', () => {
+  it('reads a block in pieces of any sizes, and can skip some of them', async () => {
     const pieces = fc.array(fc.tuple(fc.oneof(length, fc.nat(200_000)), fc.boolean()), { maxLength: 20 })
-    fc.assert(
+    await fc.assert(
       fc.property(content, fc.constantFrom(0, 1, 65_535, 65_536), pieces, (part, period, steps) => {
         const raw = period === 0 ? part : Buffer.alloc(250_000, Buffer.concat([part, NOISE], period))
         const reader = new Lz4Reader(native.compressSync(raw).subarray(4))
@@ -101,11 +101,11 @@ describe('LZ4 without the native package', () => {
     }
   })
 
-  it('refuses the same damaged blocks as lz4-napi, and reads the same bytes from the others', () => {
+  it('refuses the same damaged blocks as lz4-napi, and reads the same bytes from the others', async () => {
     const edits = fc.array(fc.tuple(fc.nat(), fc.oneof(fc.nat(255), fc.constantFrom(0, 15, 240, 255))), {
       maxLength: 3,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(content, edits, fc.nat(8), fc.integer({ min: -2, max: 2 }), (raw, changes, cut, longer) => {
         const whole = Buffer.from(native.compressSync(raw))
         for (const [at, byte] of changes) whole[4 + (at % (whole.length - 4))] = byte

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { NOT_PLAIN, PlainReader, type ReadElement } from '../../../../src/client/codecs/plain-reader.ts'
 import { packr } from '../../../support/protocol/msgpackr.ts'
@@ -49,9 +49,9 @@ const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
 })).value
 
 describe('PlainReader', () => {
-  it('decodes valid MessagePack to the same values as msgpackr does', () => {
+  it('decodes valid MessagePack to the same values as msgpackr does', async () => {
     const reader = new PlainReader(readElement)
-    fc.assert(
+    await fc.assert(
       fc.property(anyValue, (value) => {
         const bytes = packr.pack(value)
         expect(readInside(reader, bytes)).toStrictEqual(packr.unpack(bytes))
@@ -60,13 +60,13 @@ describe('PlainReader', () => {
     )
   })
 
-  it('either decodes damaged bytes as msgpackr does, or declines them with `NOT_PLAIN`', () => {
+  it('either decodes damaged bytes as msgpackr does, or declines them with `NOT_PLAIN`', async () => {
     const reader = new PlainReader(readElement)
     const damage = fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), {
       minLength: 1,
       maxLength: 4,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(anyValue, damage, fc.nat(4), (value, changes, cut) => {
         const whole = Buffer.from(packr.pack(value))
         for (const [at, byte] of changes) whole[at % whole.length] = byte

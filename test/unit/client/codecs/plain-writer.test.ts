@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isPlain } from '../../../../src/client/codecs/plain-value.ts'
 import { NEEDS_GRAPH, NO_BUFFER_SPACE, PlainWriter } from '../../../../src/client/codecs/plain-writer.ts'
@@ -70,9 +70,9 @@ const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
 })).value
 
 describe('PlainWriter', () => {
-  it('writes the same bytes as msgpackr for plain values, and refuses other values', () => {
+  it('writes the same bytes as msgpackr for plain values, and refuses other values', async () => {
     const writer = newWriter()
-    fc.assert(
+    await fc.assert(
       fc.property(anyValue, (value) => {
         // Writes the value twice, because the second write uses the cached property names.
         expectAsMsgpackr(writer, value)

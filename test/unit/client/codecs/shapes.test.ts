@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { type Shape, Shapes } from '../../../../src/client/codecs/shapes.ts'
 import { sized } from '../../../support/runner/test-size.ts'
@@ -21,12 +21,12 @@ function shapeWithBuilder(shapes: Shapes, keys: readonly string[], from: Shape =
 afterEach(() => vi.unstubAllGlobals())
 
 describe('the cache of object shapes (lists of property names)', () => {
-  it('generates a builder function that creates the correct object for any property names', () => {
+  it('generates a builder function that creates the correct object for any property names', async () => {
     const hostile = fc.constantFrom(
       ...['"', '\\', '":v[0]};throw 1;({"', '\u2028', '\n', '*/', '`', '\\u005f_proto__', '__proto__ '],
       ...['constructor', 'toString', 'get a', 'v', '', '0', '10', '-1', '4294967295'],
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.oneof(hostile, fc.string({ unit: 'binary' }))), (keys) => {
         const shapes = new Shapes()
         const shape = shapeWithBuilder(shapes, keys)

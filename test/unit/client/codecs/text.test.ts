@@ -1,15 +1,15 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { decodeText, LONG_TEXT_BYTES } from '../../../../src/client/codecs/text.ts'
 import { sized } from '../../../support/runner/test-size.ts'
 
-it('`decodeText` matches `Buffer.toString` for long strings, even with a byte order mark or invalid bytes', () => {
+it('`decodeText` matches `Buffer.toString` for long strings, even with a byte order mark or invalid bytes', async () => {
   const part = fc.oneof(
     fc.string({ unit: 'binary' }).map((text) => Buffer.from(text)),
     fc.constantFrom('', '\ufeff', '\ufffe', 'é', '\0').map((text) => Buffer.from(text)),
     fc.uint8Array({ maxLength: 4 }),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(part, part, (head, tail) => {
       const bytes = Buffer.concat([
         Buffer.of(0xe2),

@@ -1,7 +1,7 @@
 import { deepStrictEqual } from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { deserialize, serialize } from 'node:v8'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import { ByteWriter } from '../../../../src/kernel/bytes.ts'
@@ -189,7 +189,7 @@ describe('the value codec', () => {
     expect(roundTrip({ a: 1 }, codec)).toEqual({ a: 1 })
   })
 
-  it('round-trips arbitrary generated values', () => {
+  it('round-trips arbitrary generated values', async () => {
     const anything = fc.anything({
       withBigInt: true,
       withDate: false,
@@ -201,7 +201,7 @@ describe('the value codec', () => {
       stringUnit: 'binary',
       maxDepth: 4,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(anything, fc.boolean(), (value, compressed) => {
         deepStrictEqual(
           roundTrip(value, codecOf('msgpack', compressed ? 16 : Number.POSITIVE_INFINITY)),
@@ -212,8 +212,8 @@ describe('the value codec', () => {
     )
   })
 
-  it('round-trips every valid date', () => {
-    fc.assert(
+  it('round-trips every valid date', async () => {
+    await fc.assert(
       fc.property(fc.date({ noInvalidDate: true }), (date) => {
         deepStrictEqual(roundTrip({ date }), { date })
       }),
@@ -221,7 +221,7 @@ describe('the value codec', () => {
     )
   })
 
-  it('never makes a value larger by compressing it', () => {
+  it('never makes a value larger by compressing it', async () => {
     const raw = codecOf('msgpack', Number.POSITIVE_INFINITY)
     const compressing = codecOf('msgpack', 1)
     const value = fc.oneof(
@@ -230,7 +230,7 @@ describe('the value codec', () => {
       fc.tuple(fc.string(), fc.nat(400)).map(([text, times]) => text.repeat(times)),
       fc.array(fc.integer()),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(value, (sample) => {
         raw.encode(sample)
         const rawLength = raw.end - raw.start
@@ -278,9 +278,9 @@ describe('the value codec', () => {
     )
   })
 
-  it('decodes arbitrary bytes to a value, or throws only SERIALIZATION or PROTOCOL_ERROR', () => {
+  it('decodes arbitrary bytes to a value, or throws only SERIALIZATION or PROTOCOL_ERROR', async () => {
     const codec = codecOf()
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(31), (bytes, kind) => {
         try {
           codec.decode(kind, Buffer.from(bytes), 0, bytes.length)
@@ -293,11 +293,11 @@ describe('the value codec', () => {
     )
   })
 
-  it('decodes a damaged object graph to a value, or throws SERIALIZATION', () => {
+  it('decodes a damaged object graph to a value, or throws SERIALIZATION', async () => {
     const codec = codecOf('msgpack', Number.POSITIVE_INFINITY)
     codec.encode({ m: new Map([[1, new Set([-0, 'x\ud800'])]]), e: new Error('x'), r: /a/g, s: sparseArray })
     const bytes = Buffer.from(codec.bytes.subarray(codec.start, codec.end))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length - 1), fc.nat(255), (at, byte) => {
         const damaged = Buffer.from(bytes)
         damaged[at] = byte

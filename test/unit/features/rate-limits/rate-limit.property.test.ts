@@ -1,6 +1,6 @@
 /** Tests the rate limit algorithms against a record of the calls that were allowed in each period. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   type LimitedCall,
@@ -52,8 +52,8 @@ const blocks = fc.constantFrom(0, 0, 300, 2500)
 const algorithms = fc.constantFrom(...Object.values(LimitAlgorithm))
 
 describe('a rate limit', () => {
-  it('a fixed window allows exactly the limit in each window', () => {
-    fc.assert(
+  it('a fixed window allows exactly the limit in each window', async () => {
+    await fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
         let nowMs = 1e12
@@ -76,8 +76,8 @@ describe('a rate limit', () => {
     )
   })
 
-  it('a sliding window never exceeds the limit, and frees capacity at most 1/32 of a window late', () => {
-    fc.assert(
+  it('a sliding window never exceeds the limit, and frees capacity at most 1/32 of a window late', async () => {
+    await fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
         let nowMs = 1e12
@@ -94,8 +94,8 @@ describe('a rate limit', () => {
     )
   })
 
-  it('a token bucket allows a burst of `limit` calls, and refills `limit` tokens per window', () => {
-    fc.assert(
+  it('a token bucket allows a burst of `limit` calls, and refills `limit` tokens per window', async () => {
+    await fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
         let nowMs = 1e12
@@ -114,8 +114,8 @@ describe('a rate limit', () => {
     )
   })
 
-  it('allows a refused call once the reported retry time is reached, with any algorithm', () => {
-    fc.assert(
+  it('allows a refused call once the reported retry time is reached, with any algorithm', async () => {
+    await fc.assert(
       fc.property(steps, limits, blocks, algorithms, (calls, limit, blockMs, algorithm) => {
         const one = new Limit()
         let nowMs = 1e12
@@ -147,14 +147,14 @@ describe('a rate limit', () => {
       expect(() => LimitState.read(bytes)).toThrow(expect.objectContaining({ code: 'WRONG_TYPE' }))
   })
 
-  it('never returns negative or non-finite numbers, even if its stored state is corrupted', () => {
+  it('never returns negative or non-finite numbers, even if its stored state is corrupted', async () => {
     const state = new LimitState()
     const call = { algorithm: LimitAlgorithm.sliding, limit: 9, windowMs: WINDOW_MS, cost: 1, blockMs: 5 }
     for (let i = 0; i < 5; i++) state.decide(call, 1e12 + 100 * i)
     const w = new ByteWriter(64)
     state.write(w)
     const valid = w.toBytes()
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(valid.length - 1), fc.nat(255)), { maxLength: 9 }), (changes) => {
         const bytes = valid.slice()
         for (const [at, byte] of changes) bytes[at] = byte

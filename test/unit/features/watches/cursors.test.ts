@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { Cursors } from '../../../../src/features/watches/cursors.ts'
 import { ByteWriter } from '../../../../src/kernel/bytes.ts'
@@ -14,7 +14,7 @@ function cursorsOf(partitions: readonly number[]): Cursors {
   return new Cursors({ count: partitions.length, valueStart: 0, valueEnd: w.length } as Operation, w.bytes)
 }
 
-it('the positions of a request are found in whatever order they arrive, and a repeated partition is refused', () => {
+it('the positions of a request are found in whatever order they arrive, and a repeated partition is refused', async () => {
   const property = fc.property(fc.array(fc.nat(PARTITION_MAX)), (partitions) => {
     if (new Set(partitions).size < partitions.length) {
       expect(() => cursorsOf(partitions)).toThrow(/has two positions/)
@@ -29,7 +29,7 @@ it('the positions of a request are found in whatever order they arrive, and a re
       )
     }
   })
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 it('a stored cursor replaces only its own position', () => {

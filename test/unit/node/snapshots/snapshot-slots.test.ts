@@ -1,6 +1,6 @@
 /** Tests the times at which nodes write their periodic snapshots. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { untilSlotMs } from '../../../../src/node/snapshots/snapshot-slots.ts'
 
@@ -10,8 +10,8 @@ const turn = fc.record({
   nodeCount: fc.integer({ min: 1, max: 64 }),
 })
 
-it('each node gets one snapshot time per interval, and the times of all nodes are evenly spaced', () => {
-  fc.assert(
+it('each node gets one snapshot time per interval, and the times of all nodes are evenly spaced', async () => {
+  await fc.assert(
     fc.property(turn, ({ intervalMs, wallMs, nodeCount }) => {
       const moments = Array.from({ length: nodeCount }, (_, nodeIndex) => {
         const delayMs = untilSlotMs({ intervalMs, wallMs, nodeIndex, nodeCount })
@@ -27,8 +27,8 @@ it('each node gets one snapshot time per interval, and the times of all nodes ar
   )
 })
 
-it('a node schedules one snapshot per interval, even if its timer fires a little early or late', () => {
-  fc.assert(
+it('a node schedules one snapshot per interval, even if its timer fires a little early or late', async () => {
+  await fc.assert(
     fc.property(turn, fc.integer({ min: -400, max: 400 }), (at, offMs) => {
       const { intervalMs, wallMs } = at
       const first = wallMs + untilSlotMs({ ...at, nodeIndex: 0 })
