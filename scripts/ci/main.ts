@@ -1,5 +1,5 @@
 /**
- * The main program of `.ci/run`, started once that script has installed the current Node.js. This folder uses no npm
+ * The main program of `.ci/run`, started once that script has installed Node.js. This folder uses no npm
  * packages, because it runs before `npm ci`. Test steps run one after another, so that nothing competes for the CPU
  * with tests that depend on real time.
  */
@@ -12,9 +12,6 @@ import { findTests, suitesOf } from './membership.ts'
 import { Report, timeLine } from './report.ts'
 import { npmRun, Steps } from './steps.ts'
 import { CORE, RUN_MINUTES_MAX, SUITES, type Suite } from './suites.ts'
-
-/** The oldest supported release of Node.js, on which CI runs `npm test`. */
-const OLDEST_NODE = '20.19.0'
 
 const KNOWN = [CORE, ...SUITES]
 const ALL = KNOWN.filter(({ byName }) => !byName)
@@ -49,19 +46,15 @@ async function prepareSuites(steps: Steps, suites: readonly Suite[]): Promise<vo
     await steps.command(`install ${servers.join(', ')}`, ['scripts/install-services.sh', ...servers])
   if (suites.some(({ needsReleases }) => needsReleases))
     await steps.command('build the previous release', [
-      'npx',
-      'tsx',
+      process.execPath,
       'test/support/processes/build-releases.ts',
     ])
 }
 
 async function runSuite(steps: Steps, suite: Suite): Promise<void> {
   if (suite === CORE) {
-    const folder = await steps.command(`Node.js ${OLDEST_NODE}`, ['scripts/install-node.sh', OLDEST_NODE])
-    if (folder !== undefined) {
-      await steps.quickTests(`npm test on Node.js ${OLDEST_NODE}`, 'fast', folder.trim())
-      await steps.quickTests(`slow tests on Node.js ${OLDEST_NODE}`, 'slow', folder.trim())
-    }
+    await steps.quickTests('npm test', 'fast')
+    await steps.quickTests('slow tests', 'slow')
     await steps.command('the table of costs', npmRun('bench', 'costs'))
   }
   const files = findTests(root).files.filter((file) => suitesOf(file, KNOWN).includes(suite))

@@ -31,15 +31,9 @@ export class Steps {
     return isPassed ? output : undefined
   }
 
-  /**
-   * Runs either the fast tests of `npm test` or the slow tests that it omits, with the Node.js installed in
-   * `nodeFolder`.
-   */
-  quickTests(name: string, selection: 'fast' | 'slow', nodeFolder: string): Promise<void> {
-    return this.#tests(name, 'quick', [], {
-      RINGCACHE_TESTS: selection,
-      PATH: `${nodeFolder}:${process.env['PATH']}`,
-    })
+  /** Runs either the fast tests of `npm test` or the slow tests that it omits. */
+  quickTests(name: string, selection: 'fast' | 'slow'): Promise<void> {
+    return this.#tests(name, 'quick', [], { RINGCACHE_TESTS: selection })
   }
 
   fullTests(name: string, files: readonly string[]): Promise<void> {

@@ -177,7 +177,7 @@ export const SUITES: readonly Suite[] = [
     packages: words(
       'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node old-versions',
     ),
-    covers: words('Dockerfile package.json package-lock.json scripts/build- scripts/prepare.mjs'),
+    covers: words('Dockerfile package.json package-lock.json scripts/build- scripts/prepare.ts'),
   },
   {
     name: 'runtimes',
@@ -190,7 +190,7 @@ export const SUITES: readonly Suite[] = [
     minutes: 8,
     packages: words('next:client client runtimes:client'),
     covers: words(
-      'scripts/pack-client.mjs scripts/client-package.json src/client-package/ src/client/other-package.ts',
+      'scripts/pack-client.ts scripts/client-package.json src/client-package/ src/client/other-package.ts',
     ),
   },
   {

@@ -5,7 +5,16 @@
  */
 
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
+import {
+  existsSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -69,8 +78,8 @@ function buildIn(folder: string, commit: string): void {
   if (hasPackagesOf(folder)) symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'), 'junction')
   else run('npm', ['ci', '--prefix', folder, ...ONLY_TO_RUN], folder)
   run(process.execPath, [COMPILER, '-p', 'tsconfig.build.json', ...ONLY_JAVASCRIPT], folder)
-  const bundler = join(folder, 'scripts', 'build-lib.mjs')
-  if (existsSync(bundler)) run(process.execPath, [bundler], folder)
+  for (const bundler of globSync('scripts/build-lib.{ts,mjs}', { cwd: folder }))
+    run(process.execPath, [bundler], folder)
 }
 
 /** Returns whether this checkout has every runtime dependency of the release, in exactly the release's version. */
