@@ -178,12 +178,12 @@ describe('a wrapped function', () => {
     'with a fixed key rejects the argument %o, whether or not the key has an entry',
     async (argument) => {
       const fixed = cache.wrap((user: unknown = 'guest') => `orders of ${user}`, { key: 'orders' })
-      await expect(fixed(argument)).rejects.toMatchObject(refusal('was called with arguments'))
+      await expect(run(fixed(argument))).rejects.toMatchObject(refusal('was called with arguments'))
       expect([await run(fixed()), await run(fixed(undefined))]).toEqual([
         'orders of guest',
         'orders of guest',
       ])
-      await expect(fixed(argument)).rejects.toMatchObject(refusal('was called with arguments'))
+      await expect(run(fixed(argument))).rejects.toMatchObject(refusal('was called with arguments'))
     },
   )
 
@@ -207,7 +207,7 @@ describe('a wrapped function', () => {
     'rejects a key that is made of the object %o',
     async (query) => {
       const byObject = cache.wrap((given: object) => given, { key: (given) => `user:${given}` })
-      await expect(byObject(query)).rejects.toMatchObject(refusal('same for all objects'))
+      await expect(run(byObject(query))).rejects.toMatchObject(refusal('same for all objects'))
     },
   )
 })
