@@ -44,7 +44,7 @@ const OUTPUT_BYTES_MAX = 256 * 1024 * 1024
 
 /** Checks the project in `root`, which contains .dependency-cruiser.cjs, tsconfig.json and node_modules. */
 export function checkLayers(root: string): LayerReport {
-  const cruiser = join(root, 'node_modules/dependency-cruiser/bin/dependency-cruise.mjs')
+  const cruiser = join(root, 'node_modules/dependency-cruiser/bin/dependency-cruiser.mjs')
   const trees = TREES.filter((tree) => existsSync(join(root, tree)))
   // An exception here means that dependency-cruiser could not run, because its JSON reporter exits with 0 even when it
   // finds violations.
