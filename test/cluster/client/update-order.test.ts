@@ -110,16 +110,10 @@ describe('an invalidation after updates that nobody awaits', () => {
 
   it('does not make a write older than an earlier invalidation of the same tag', async () => {
     const { far, run } = await open()
-    await run(far.invalidateTags('x').then(() => far.invalidateTags('y')))
-    await run(
-      Promise.all([
-        add(far, 'k', 1),
-        far.set('k', [2], { tags: 'y' }),
-        add(far, 'k', 3),
-        far.invalidateTags('x'),
-      ]),
-    )
-    expect(await run(far.get('k'))).toEqual([2, 3])
+    for (const tag of ['x', 'y'])
+      await run(far.set('k', [0], { tags: tag }).then(() => far.invalidateTags(tag)))
+    await run(Promise.all([add(far, 'k', 1), far.set('k', [2]), add(far, 'k', 3), far.invalidateTags('x')]))
+    expect(await run(far.get('k', { tags: 'y' }))).toEqual([2, 3])
   })
 })
 

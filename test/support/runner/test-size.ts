@@ -86,7 +86,7 @@ export const SLOW_FILES: readonly string[] = [
     client/entry client/connect client/tracing client/client-metrics client/loading/get-or-set.property
     client/stores/read-through
     integrations/keyv node/roles node/hostile-peer-frames node/dashboard replication/sets.simulated
-    client/large-values client/update client/update-turns
+    client/large-values client/update client/update-order client/update-turns
     node/watch-streams client/formats/schemas integrations/session-interleavings`,
   ),
   ...testsIn('acceptance', 'security jobs monitoring replication-lag'),
