@@ -4,7 +4,7 @@
  *
  * - The call of another client takes effect once, at any point.
  * - An invalidation may reach a key before earlier calls do, but not before an `update` of that key. It also
- *   removes what those calls write.
+ *   removes what those calls write, but not what the other client has written since.
  *
  * So the model can be in several states. Each call keeps the states that explain its result, and a burst is wrong if none
  * is left.
@@ -29,6 +29,8 @@ interface State {
   readonly model: ReferenceModel
   /** The call of the other client, until it has taken effect. */
   readonly rival: EndedCall | undefined
+  /** The value that the other client stored after the burst's invalidation had reached its key. */
+  readonly spared?: { readonly key: string; readonly value: unknown }
 }
 
 /** An invalidation that has reached one key early. */
@@ -62,7 +64,11 @@ export class PossibleStates {
       }
       states = distinct(
         states.flatMap((state) => {
-          const next = statesBefore(state, possible).filter(explains)
+          const next = statesBefore(state, possible).flatMap((before) => {
+            const after = { ...before, model: before.model.fork() }
+            if (!explains(after)) return []
+            return INVALIDATIONS.includes(call.method) ? [withSparedEntry(after, before)] : [after]
+          })
           return READS.includes(call.method) && next.length > 0 ? [state] : next
         }),
       )
@@ -71,7 +77,7 @@ export class PossibleStates {
     const ends = states.flatMap((state) => (state.rival === undefined ? [state] : afterRival(state)))
     if (rival !== undefined && ends.length === 0)
       return { ...rival, allowed: distinct(states.map(({ model }) => callModel(model, rival.call))) }
-    this.#models = distinct(ends).map(({ model }) => model)
+    this.#models = distinct(ends.map(({ model }) => model))
     return undefined
   }
 }
@@ -111,7 +117,7 @@ function overtakings(calls: readonly Call[], index: number): Overtaking[] {
     .flatMap((key) => forms.map((form) => ({ key, invalidation: form })))
 }
 
-/** Returns copies of the state in which the next call may find the cache. */
+/** Returns the states in which the next call may find the cache. */
 function statesBefore(state: State, possible: readonly Overtaking[]): State[] {
   const overtaken = (states: State[]): State[] =>
     possible.reduce(
@@ -119,17 +125,31 @@ function statesBefore(state: State, possible: readonly Overtaking[]): State[] {
       states,
     )
   const withoutRival = overtaken([state])
-  const all = [...withoutRival, ...overtaken(withoutRival.flatMap(afterRival))]
-  return all.map(({ model, rival }) => ({ model: model.fork(), rival }))
+  const sparing = possible
+    .filter(({ key }) => key === state.rival?.call.args[0])
+    .flatMap(({ key, invalidation }) =>
+      afterRival(invalidated(state, { key, invalidation })).map((after) => ({
+        ...after,
+        spared: { key, value: after.model.entries.get(key)?.value },
+      })),
+    )
+  return [...withoutRival, ...overtaken([...withoutRival.flatMap(afterRival), ...sparing])]
 }
 
-function invalidated({ model, rival }: State, { key, invalidation }: Overtaking): State {
-  const [whole, partial] = [model.fork(), model.fork()]
+/** Undoes the invalidation of an entry that still has the spared value. */
+function withSparedEntry(after: State, { model, spared }: State): State {
+  const entry = spared && model.entries.get(spared.key)
+  if (spared && entry && entry.value === spared.value) after.model.entries.set(spared.key, entry)
+  return after
+}
+
+function invalidated(state: State, { key, invalidation }: Overtaking): State {
+  const [whole, partial] = [state.model.fork(), state.model.fork()]
   callModel(whole, invalidation)
   const entry = whole.entries.get(key)
   if (entry === undefined) partial.entries.delete(key)
   else partial.entries.set(key, entry)
-  return { model: partial, rival }
+  return { ...state, model: partial }
 }
 
 /** Returns the state after the call of the other client, or nothing if that call cannot take effect now. */

@@ -204,12 +204,14 @@ class Draw {
     const ttl = this.#maybe({ ttl: this.#ttl() })
     const tags = this.#maybe({ tags: this.#some(this.#tags, 1, 2).sort() })
     const stored = { ...ttl, ...tags, ...this.#maybe({ grace: this.#duration() }) }
-    const read = this.#maybe(this.#chance(0.7) ? { allowStale: true } : tags)
+    const read = this.#maybe(
+      this.#chance(0.5) ? { allowStale: true } : { tags: this.#some(this.#tags, 1, 2) },
+    )
     const counter = { ...ttl, ...this.#maybe({ initial: 10 }) }
     const version = this.#pick(['version', 'valueVersion'])
     switch (method) {
       case 'get':
-        return [key, { ...this.#maybe(read), ...this.#maybe({ fallback: 'fallback' }, 0.1) }]
+        return [key, { ...read, ...this.#maybe({ fallback: 'fallback' }, 0.1) }]
       case 'getEntry':
       case 'has':
         return [key, read]

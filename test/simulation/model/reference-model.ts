@@ -66,7 +66,7 @@ interface Entry {
   /** From this time on, the entry is stale for `graceMs`, and then gone. */
   readonly expiresAtMs: number
   readonly graceMs: number
-  /** The tags invalidated since the value was written or the counter created. A read that names one misses. */
+  /** The tags invalidated since the entry was stored or got new tags. A read that names one misses. */
   readonly invalidatedTags: readonly string[]
   /** The versions that have not changed since `noteVersion` read them. */
   readonly noted: readonly NotedVersion[]
@@ -170,7 +170,7 @@ export class ReferenceModel {
       value: this.#settings.roundTrip(value),
       tags: options.tags ?? old.tags,
       graceMs: options.grace ?? old.graceMs,
-      invalidatedTags: old.isCounter ? old.invalidatedTags : [],
+      invalidatedTags: options.tags ? [] : old.invalidatedTags,
       noted: [],
     })
     return value
