@@ -1,7 +1,7 @@
 /** The admin client, for programs and for the `ringcache` command. */
 
 import { invalidArgument } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type {
   ClusterCheckReply,
   ClusterSafeReply,
@@ -288,7 +288,7 @@ export class Admin {
 
   /** Brings partitions that have lost too many replicas back into service, using the data that remains. */
   async recover(options: { readonly acceptLoss: true }): Promise<RecoverReply> {
-    warnOfUnknown(options, ['acceptLoss'], 'recover')
+    refuseUnknown(options, ['acceptLoss'], 'recover')
     if (options?.acceptLoss !== true)
       throw invalidArgument(
         'recover loses the writes that only the lost replicas held: give { acceptLoss: true }',
@@ -304,7 +304,7 @@ export class Admin {
     options: { readonly acceptLoss: true } | { readonly dryRun: true },
   ): Promise<ForceRecoveryReply> {
     checkOptionTypes(options ?? {}, 'forceRecovery')
-    warnOfUnknown(options, ['acceptLoss', 'dryRun'], 'forceRecovery')
+    refuseUnknown(options, ['acceptLoss', 'dryRun'], 'forceRecovery')
     const { acceptLoss, dryRun }: { acceptLoss?: boolean; dryRun?: boolean } = options ?? {}
     if (acceptLoss !== true && dryRun !== true)
       throw invalidArgument(

@@ -26,10 +26,6 @@ export interface Metrics extends MetricFamilies {
   readonly hitPercent: number
   /** Like `hitPercent`, but including the reads that near caches answered. */
   readonly applicationHitPercent: number
-  /** @deprecated Use `hitPercent`, which has the same value. In `cache.stats()`, `hitRate` is a fraction instead. */
-  readonly hitRate: number
-  /** @deprecated Use `applicationHitPercent`, which has the same value. */
-  readonly applicationHitRate: number
   readonly hits: number
   readonly misses: number
   readonly sets: number
@@ -93,8 +89,6 @@ export async function metrics(link: AdminLink, options: MetricOptions): Promise<
   return {
     hitPercent,
     applicationHitPercent,
-    hitRate: hitPercent,
-    applicationHitRate: applicationHitPercent,
     hits,
     misses,
     sets: total('ringcache_region_sets_total'),

@@ -5,7 +5,7 @@
  */
 
 import { invalidArgument } from '../kernel/errors.ts'
-import { checkType, isOptionsObject, refuseUnknown, shown } from '../kernel/option-checks.ts'
+import { checkFlag, checkType, isOptionsObject, refuseUnknown, shown } from '../kernel/option-checks.ts'
 
 const FLAGS = ['wait', 'undo', 'force', 'dryRun', 'includeDrained', 'resume', 'skipDamaged']
 /** The names of the options and request fields that must be strings. */
@@ -17,12 +17,8 @@ export function checkOptions(options: unknown, known: readonly string[], what: s
   refuseUnknown(options, known, what)
 }
 
-/**
- * Refuses options of the wrong type. A number is accepted in place of the options object, because `map` and `forEach`
- * pass an index in that position.
- */
+/** Refuses options of the wrong type. */
 export function checkOptionTypes(options: unknown, what: string): void {
-  if (typeof options === 'number' || options === false) return
   if (!isOptionsObject(options)) throw invalidArgument(`the options of ${what} must be an object`)
   const { signal, onProgress, to, metric } = options
   if (signal !== undefined && signal !== null && typeof Object(signal).aborted !== 'boolean')
@@ -30,11 +26,7 @@ export function checkOptionTypes(options: unknown, what: string): void {
   if (onProgress !== undefined && onProgress !== null) checkType(onProgress, 'onProgress', 'function')
   if (to !== undefined) checkType(to, 'to', 'string')
   if (metric !== undefined) checkType(metric, 'metric', 'string')
-  for (const name of FLAGS) {
-    const flag = options[name]
-    if (Object(flag) === flag || typeof flag === 'symbol' || flag === 'false')
-      checkType(flag, name, 'boolean')
-  }
+  for (const name of FLAGS) checkFlag(options[name], name)
   checkTexts(options)
 }
 

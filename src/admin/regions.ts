@@ -1,9 +1,9 @@
 /** Lists, creates, alters and drops the regions of a running cluster. */
 
-import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkType } from '../kernel/option-checks.ts'
 import { regionAdvice } from '../observability/cluster/region-advice.ts'
 import { regionContents } from '../observability/cluster/region-contents.ts'
-import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topology/region-checks.ts'
+import { mistakesIn, refuseMistakes, settingsFrom } from '../topology/region-checks.ts'
 import {
   CHANGEABLE_SETTINGS,
   type NewRegion,
@@ -14,7 +14,7 @@ import {
 } from '../topology/region-settings.ts'
 import type { RegionMessage } from '../wire/services/admin.ts'
 import type { RegionAdvice } from '../wire/services/admin-curves.ts'
-import { checkOptions, checkOptionTypes, checkTexts } from './arguments.ts'
+import { checkOptions, checkTexts } from './arguments.ts'
 import { type Listing, listing } from './inspection.ts'
 import type { AdminLink } from './link.ts'
 
@@ -84,8 +84,8 @@ export class AdminRegions {
     const { group = '' } = options
     checkTexts({ name })
     const settings = settingsFrom(options, name)
+    await this.#checkSettings(name, settings, group || 'default', settings.write)
     const { region } = await this.#link.nodes.any().createRegion({ name, group, settings })
-    await this.#warnOfMistakes(settings, region)
     return region
   }
 
@@ -94,8 +94,9 @@ export class AdminRegions {
     checkOptions(changes ?? {}, ALTER_OPTIONS, 'regions.alter')
     checkTexts({ name })
     const settings = settingsFrom(changes ?? {}, name)
+    const current = await this.get(name)
+    if (current !== undefined) await this.#checkSettings(name, settings, current.group, current.write)
     const { region } = await this.#link.nodes.any().alterRegion({ name, settings })
-    await this.#warnOfMistakes(settings, region)
     return region
   }
 
@@ -104,23 +105,20 @@ export class AdminRegions {
    * some writes may not have reached the database yet.
    */
   async drop(name: string, options: { readonly force?: boolean } = {}): Promise<void> {
-    checkOptionTypes(options, 'regions.drop')
-    warnOfUnknown(options, ['force'], 'regions.drop')
+    checkOptions(options, ['force'], 'regions.drop')
     const { force = false } = options
     await this.#link.nodes.any().dropRegion({ name, force })
   }
 
-  /**
-   * Warns about invalid region settings that nodes still accept for compatibility with earlier releases. This method
-   * must never throw, because the region has already been changed.
-   */
-  async #warnOfMistakes(
+  /** Refuses invalid settings. A node accepts some of them, because backups and exports may contain them. */
+  async #checkSettings(
+    name: string,
     given: Partial<RegionSettings>,
-    { name, group, write }: RegionMessage,
+    group: string,
+    write: unknown,
   ): Promise<void> {
-    const asking = (given.minInSync ?? 1) > 1 ? this.#link.nodes.any().listGroups({}) : undefined
-    const groups = (await asking?.catch(() => undefined))?.groups
-    const factor = groups?.find((one) => one.name === group)?.factor ?? Number.POSITIVE_INFINITY
-    for (const mistake of mistakesIn(given, write, factor)) warnOfMistake(mistakeText(mistake, name))
+    const groups = (given.minInSync ?? 1) > 1 ? (await this.#link.nodes.any().listGroups({})).groups : []
+    const factor = groups.find((one) => one.name === group)?.factor ?? Number.POSITIVE_INFINITY
+    refuseMistakes(mistakesIn(given, write, factor), name)
   }
 }

@@ -87,17 +87,14 @@ export async function createProgram(name = ''): Promise<Command> {
 
 /**
  * Runs a command.
- * @param given the command-line arguments after `ringcache`
+ * @param args the command-line arguments after `ringcache`
  */
-export async function run(given: readonly string[]): Promise<void> {
-  // `snapshot` is the deprecated name of `backup`.
-  const nameAt = given[0] === 'help' ? 1 : 0
-  const args = given[nameAt] === 'snapshot' ? given.with(nameAt, 'backup') : given
+export async function run(args: readonly string[]): Promise<void> {
   const [name = '', ...options] = args
   const program = await createProgram(name)
   try {
     refuseSecrets(name, options)
-    suggestSubcommands(program, args[nameAt])
+    suggestSubcommands(program, name === 'help' ? options[0] : name)
     await program.parseAsync(args, { from: 'user' })
   } catch (error) {
     if (!(error instanceof CacheError)) throw error

@@ -5,7 +5,7 @@
 
 import { invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
-import { ignoredArguments, warnOfFlag, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkFlag, isSignalName, refuseUnknown } from '../kernel/option-checks.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { Opcode } from '../wire/operations.ts'
@@ -465,11 +465,11 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return this.#core.status.on(event, listener)
   }
 
-  close(options?: CloseOptions): Promise<void> {
-    warnOfUnknown(options, ['drain', 'timeout'], 'close')
-    warnOfFlag(options?.drain, 'drain')
+  async close(options?: CloseOptions): Promise<void> {
+    if (!isSignalName(options)) refuseUnknown(options, ['drain', 'timeout'], 'close')
+    checkFlag(options?.drain, 'drain')
     if (options?.timeout !== undefined && options.drain === undefined)
-      ignoredArguments.warn('close ignored the option "timeout"; it needs drain: true')
+      throw invalidArgument('the timeout of close needs drain: true')
     return options?.drain === true ? this.#core.drain(options.timeout) : this.#core.close()
   }
 

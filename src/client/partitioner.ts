@@ -5,7 +5,7 @@
  */
 
 import { invalidArgument, quoteKey } from '../kernel/errors.ts'
-import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 import type { Cache } from './cache.ts'
 import { CacheClient } from './cache-client.ts'
 import { iteratorError } from './calls/members.ts'
@@ -194,7 +194,7 @@ async function createMissingRegions<V>(
 ): Promise<void> {
   for (const { name, ...placing } of partitions) {
     // The options are checked here, because `groups.create` sees them only if the group is new.
-    warnOfUnknown(placing, ['nodes', 'factor', 'partitions'], 'a region of partitioner')
+    refuseUnknown(placing, ['nodes', 'factor', 'partitions'], 'a region of partitioner')
     const hasRegion = async (): Promise<boolean> => {
       const { group } = (await regions.get(name)) ?? {}
       if (group === undefined || group === name) return group !== undefined

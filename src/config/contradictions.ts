@@ -183,10 +183,8 @@ function regionContradictions(file: ClusterFile): Problem[] {
     }
     const { group = 'default', minInSync } = region
     const factor = factorOf(file, group)
-    // Do not report an invalid `ttl` as an error. Earlier releases accepted `ttl: none` in a region with the `write`
-    // setting, so that combination causes only a warning (warnings.ts).
     for (const { setting, found, message } of mistakesIn(givenIn(region, name), region.write, factor))
-      if (setting !== 'ttlMs') problems.push({ path: [...path, SETTINGS[setting].option], found, message })
+      problems.push({ path: [...path, SETTINGS[setting].option], found, message })
     if (group !== 'default' && minInSync === undefined && file.replication.minInSync > factor) {
       const reason = `its factor is ${factor} and minInSync is ${file.replication.minInSync}, so quorum writes would always be rejected; lower the region's minInSync`
       problems.push(conflict([...path, 'group'], group, reason))

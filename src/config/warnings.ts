@@ -1,12 +1,10 @@
 /** Finds settings that are valid but probably unintended. A node logs these warnings when it starts. */
 
 import { isLoopback, isWildcard } from '../kernel/address.ts'
-import { mistakesIn } from '../topology/region-checks.ts'
 import { misleadingCharacter } from './characters.ts'
 import { LIMIT_BYTES_MIN, memoryLimitOf, mib } from './default-memory.ts'
 import { exposure } from './exposure.ts'
 import type { OptionPath, Problem } from './problems.ts'
-import { givenIn } from './regions.ts'
 import type { ClusterFile } from './schema.ts'
 
 /**
@@ -48,12 +46,6 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
         found: address.text,
         message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}, and add \`listen: ${address.text}\``,
       })
-  }
-  for (const [name, region] of Object.entries(regions)) {
-    const path = ['regions', name, 'ttl']
-    const { ttlMs, write } = givenIn(region, name)
-    for (const { message } of mistakesIn({ ttlMs }, write, 1))
-      warnings.push({ path, message: ` is none${message}` })
   }
   for (const [i, rule] of (file.access ?? []).entries())
     for (const name of rule.regions ?? [])

@@ -14,7 +14,7 @@ import { systemScheduler } from '../adapters/system/scheduler.ts'
 import type { Cache } from '../client/cache.ts'
 import type { Subscription } from '../client/messages/subscription.ts'
 import { toCacheError } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 
@@ -57,8 +57,8 @@ export function ringcacheBus(options: RingcacheBusOptions): {
   factory: (config: unknown) => RingcacheBus
 } {
   checkCacheOption(options, 'ringcacheBus')
-  warnOfUnknown(options, ['cache', 'retryQueue'], 'ringcacheBus')
-  warnOfUnknown(options.retryQueue, ['enabled', 'maxSize', 'retryInterval'], 'retryQueue')
+  refuseUnknown(options, ['cache', 'retryQueue'], 'ringcacheBus')
+  refuseUnknown(options.retryQueue, ['enabled', 'maxSize', 'retryInterval'], 'retryQueue')
   return { options, factory: () => new RingcacheBus(new CacheSource(options.cache, 'ringcacheBus')) }
 }
 

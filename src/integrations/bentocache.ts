@@ -8,7 +8,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkType, refuseUnknown } from '../kernel/option-checks.ts'
 import { secondLayers } from './bentocache-bus.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey, keyList } from './key-checks.ts'
@@ -33,7 +33,7 @@ export function ringcacheDriver(options: RingcacheDriverOptions): {
   factory: (config: RingcacheDriverOptions) => RingcacheDriver
 } {
   checkCacheOption(options, 'ringcacheDriver')
-  warnOfUnknown(options, ['cache', 'prefix'], 'ringcacheDriver')
+  refuseUnknown(options, ['cache', 'prefix'], 'ringcacheDriver')
   secondLayers.count++
   return {
     options,

@@ -10,7 +10,7 @@
 
 import type { DataStore, StoreRow } from '../client/stores/data-store.ts'
 import { invalidArgument, throwIfAborted } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 import {
   type CassandraClient,
   type CassandraConsistency,
@@ -92,18 +92,18 @@ export function cassandraStore<V = unknown>(options: CassandraStoreOptions): Cas
       `cassandraStore: consistency is ${String(consistency)}; give one of ${Object.keys(LEVELS).join(', ')}, because at other levels a load can miss a write`,
     )
   if (typeof client?.execute === 'function' && contactPoints === undefined) {
-    warnOfUnknown(options, ['client', ...TABLE_OPTIONS], 'cassandraStore with a client')
+    refuseUnknown(options, ['client', ...TABLE_OPTIONS], 'cassandraStore with a client')
     return new TableStore(options, client)
   }
   if (client === undefined && Array.isArray(contactPoints) && contactPoints.length > 0 && localDataCenter) {
     for (const one of contactPoints) checkName('cassandraStore: each of contactPoints', one)
     checkName('cassandraStore: localDataCenter', localDataCenter)
-    warnOfUnknown(
+    refuseUnknown(
       options,
       ['contactPoints', 'localDataCenter', 'credentials', ...TABLE_OPTIONS],
       'cassandraStore',
     )
-    warnOfUnknown(credentials, ['username', 'password'], 'cassandraStore: credentials')
+    refuseUnknown(credentials, ['username', 'password'], 'cassandraStore: credentials')
     const settings = {
       contactPoints: [...contactPoints],
       localDataCenter,

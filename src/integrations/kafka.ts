@@ -86,7 +86,7 @@ function checkOptions(options: KafkaOptions): void {
     sasl?.mechanism === 'OAUTHBEARER' ? ['token', 'oauthBearerExtensions'] : ['username', 'password']
   for (const name of ofMechanism)
     if (isPromise(Object(sasl)[name])) throw invalidArgument(`sasl.${name} is a promise: await it`)
-  warnOfUnknown(sasl, ['mechanism', ...ofMechanism, ...SASL_OPTIONS], 'kafka(): sasl')
+  refuseUnknown(sasl, ['mechanism', ...ofMechanism, ...SASL_OPTIONS], 'kafka(): sasl')
 }
 
 function checkRelease(release: string): void {

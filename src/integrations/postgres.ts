@@ -12,7 +12,7 @@ import {
   type TableStore,
 } from '../client/stores/table-store.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 import { type Begin, locate, type Table, TableChanged } from './postgres/catalog.ts'
 import { Connections, type PostgresPool, type Query, sourceOf } from './postgres/connections.ts'
 import { ExistingTable } from './postgres/existing-table.ts'
@@ -75,7 +75,7 @@ export interface PostgresStore<V> extends Required<DataStore<V>> {
  */
 export function postgresStore<V = unknown>(options: PostgresStoreOptions): PostgresStore<V> {
   const source = sourceOf('postgresStore', options)
-  warnOfUnknown(options, ['url', 'pool', 'table', 'key', 'keyPattern', 'columns'], 'postgresStore')
+  refuseUnknown(options, ['url', 'pool', 'table', 'key', 'keyPattern', 'columns'], 'postgresStore')
   const { table, key, keyPattern, columns } = options
   checkName('postgresStore: table', table)
   const keyColumns = key === undefined ? [] : [key].flat()

@@ -1,10 +1,9 @@
 /**
  * The option checks that all entry points share. No property of an options object is ignored silently.
  *
- * Use `refuseUnknown` for a new options object. If a published release has accepted unknown properties in an object,
- * use `warnOfUnknown` instead, so that existing programs keep working. Properties that are `undefined` are skipped. No
- * message quotes the value of an unknown property, because it may be a secret. The options of the client's calls have
- * their own check (client/options/call-options.ts).
+ * A call that changes something refuses unknown and wrong options, and a read may warn of them instead. Properties that
+ * are `undefined` are skipped. No message quotes the value of an unknown property, because it may be a secret. The
+ * options of the client's calls have their own check (client/options/call-options.ts).
  *
  * Every error thrown here is a CacheError INVALID_ARGUMENT that names the option.
  */
@@ -41,16 +40,18 @@ export class IgnoredArguments {
  */
 export const ignoredArguments: IgnoredArguments = new IgnoredArguments()
 
-export function refuseUnknown(options: unknown, known: readonly string[], what: string): void {
-  if (typeof options === 'string') throw invalidArgument(`the options of ${what} must be an object`)
+export function refuseUnknown<O, const N extends string>(options: O, known: AllOf<O, N>, what: string): void {
+  if (options === undefined || options === null) return
   if (isPromise(options)) throw invalidArgument(`the options of ${what} are a promise: await it`)
-  const [name] = unknownOf(options, known, what)
+  if (typeof options !== 'object') throw invalidArgument(`the options of ${what} must be an object`)
+  const [name] = unknownOf(options, known)
   if (name !== undefined)
     throw invalidArgument(`${what} has no option ${JSON.stringify(name)}; there are: ${known.join(', ')}`)
 }
 
+/** Warns of unknown options. It is only for reads, and for objects whose properties another library defines. */
 export function warnOfUnknown<O, const N extends string>(options: O, known: AllOf<O, N>, what: string): void {
-  for (const name of unknownOf(options, known, what))
+  for (const name of unknownOf(Object(options), known))
     ignoredArguments.warn(`${what} ignored the option ${shown(name)}; it takes: ${known.join(', ')}`)
 }
 
@@ -87,18 +88,12 @@ export function checkType(value: unknown, name: string, type: 'boolean' | 'funct
     throw invalidArgument(`${name} must be ${type === 'boolean' ? 'true or false' : `a ${type}`}`)
 }
 
-/**
- * Throws for a truthy value that is not a boolean. The caller probably meant to enable the option, but only `true`
- * enables it.
- */
+/** Checks an optional flag. */
 export function checkFlag(value: unknown, name: string): void {
-  if (value && value !== 'false') checkType(value, name, 'boolean')
+  checkType(value ?? false, name, 'boolean')
 }
 
-/**
- * Warns that a flag is ignored because its value is truthy but not `true`. Use this function instead of `checkFlag`,
- * which throws, if the call still works with the flag off.
- */
+/** Warns that a flag of a read is ignored because its value is truthy but not `true`. */
 export function warnOfFlag(value: unknown, name: string): void {
   if (value && value !== true) ignoredArguments.warn(`the option ${name} was ignored; give true or false`)
 }
@@ -121,29 +116,20 @@ export function checkAwaited(values: object): void {
     if (isPromise(value)) throw invalidArgument(`${name} is ${shown(value)}`)
 }
 
-/**
- * Converts a time limit to milliseconds. An invalid limit causes only a warning, because the call works with its
- * default. For example, a `close` that is used as a signal handler receives 'SIGTERM' as its limit.
- */
-export function timeLimitMs(limit: Duration, defaultMs: number): number {
-  try {
-    return typeof limit === 'number' ? limit : Number(String(limit)) || parseDurationMs(limit)
-  } catch {
-    ignoredArguments.warn(`a time limit was ignored, because it is ${shown(limit)}; give milliseconds`)
-    return defaultMs
-  }
+/** Returns whether the value is the name of a signal, which a `close` receives if it is used as a signal handler. */
+export function isSignalName(value: unknown): boolean {
+  return typeof value === 'string' && value.startsWith('SIG')
 }
 
-function unknownOf(options: unknown, known: readonly string[], what: string): string[] {
-  if (options === undefined || options === null) return []
-  if (typeof options === 'object' && !isPromise(options))
-    return Object.keys(options).filter(
-      (name) => !known.includes(name) && Reflect.get(options, name) !== undefined,
-    )
-  ignoredArguments.warn(
-    `${what} ignored a ${isPromise(options) ? 'promise' : typeof options}; it takes an object with: ${known.join(', ')}`,
+/** Converts a time limit, which may be `Infinity`, to milliseconds. */
+export function timeLimitMs(limit: Duration): number {
+  return limit === Infinity ? limit : parseDurationMs(limit, 'the time limit')
+}
+
+function unknownOf(options: object, known: readonly string[]): string[] {
+  return Object.keys(options).filter(
+    (name) => !known.includes(name) && Reflect.get(options, name) !== undefined,
   )
-  return []
 }
 
 function rangeOf(min: number, max: number): string {

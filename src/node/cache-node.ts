@@ -42,7 +42,7 @@ import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { TransferBudget } from '../kernel/memory/transfer-budget.ts'
-import { checkAwaited, isOptionsObject, timeLimitMs, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkAwaited, isOptionsObject, isSignalName, refuseUnknown, timeLimitMs } from '../kernel/option-checks.ts'
 import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
 import { LAUNCHED_VARIABLE, LAUNCHER_MESSAGES } from '../kernel/start-obstacle.ts'
 import type { DurableStore } from '../kernel/storage/durable-store.ts'
@@ -183,7 +183,7 @@ export class CacheNode implements AsyncDisposable {
    *    address.
    */
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
-    warnOfUnknown(options, ['config', 'nodeId', 'join', 'log', 'isEmbedded'], 'CacheNode.start')
+    refuseUnknown(options, ['config', 'nodeId', 'join', 'log', 'isEmbedded'], 'CacheNode.start')
     if (!isOptionsObject(options)) throw invalidArgument('CacheNode.start needs { config, nodeId }')
     if (typeof options.join === 'string') throw invalidArgument('join must be an array of addresses')
     const { nodeId, join, isEmbedded } = options
@@ -244,8 +244,8 @@ export class CacheNode implements AsyncDisposable {
    * @throws CacheError NOT_READY with the cause, when it knows no cluster by then
    */
   whenServing(timeoutMs = 30_000): Promise<void> {
-    const limitMs = timeLimitMs(timeoutMs, 30_000)
     return new Promise((resolve, reject) => {
+      const limitMs = timeLimitMs(timeoutMs)
       const giveUpAtMs = systemClock.monotonicMs() + limitMs
       const timer = every(systemScheduler, START_CHECK_MS, () => {
         const { state, peers } = this.#core.status()
@@ -278,8 +278,8 @@ export class CacheNode implements AsyncDisposable {
    * Stops the node gracefully. Operations still pending after `timeoutMs` are aborted. Idempotent.
    * @throws CacheError STORAGE_FAILED, once the node has stopped, if its last snapshot was not saved
    */
-  close(timeoutMs: number = CLOSE_TIMEOUT_MS): Promise<void> {
-    this.#closing ??= this.#close(timeLimitMs(timeoutMs, CLOSE_TIMEOUT_MS))
+  async close(timeoutMs: number = CLOSE_TIMEOUT_MS): Promise<void> {
+    this.#closing ??= this.#close(isSignalName(timeoutMs) ? CLOSE_TIMEOUT_MS : timeLimitMs(timeoutMs))
     return this.#closing
   }
 

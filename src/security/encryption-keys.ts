@@ -12,7 +12,7 @@
 
 import { createSecretKey, type KeyObject } from 'node:crypto'
 import { CacheError } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 
 /** A master key. Its id is stored unencrypted with all data that the key protects. */
 export interface EncryptionKey {
@@ -95,7 +95,7 @@ function readKey(given: EncryptionKey | null | undefined, i: number): MasterKey 
     throw configurationError(
       `the encryption key ${id} has ${bytes.byteLength} bytes, not ${KEY_BYTES}: ${HOW}`,
     )
-  warnOfUnknown(given, ['id', 'key'], 'an encryption key')
+  refuseUnknown(given, ['id', 'key'], 'an encryption key')
   return { id, key: createSecretKey(Buffer.from(bytes as Uint8Array)) }
 }
 

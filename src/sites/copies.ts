@@ -14,7 +14,7 @@ import { KEY_BUFFER_BYTES, writeStoredKey } from '../client/calls/target.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
 import { allAnswers } from '../client/searches/search.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
-import { checkType, refuseUnknown, shown, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkType, refuseUnknown, shown } from '../kernel/option-checks.ts'
 import type { SiteMember } from '../topology/sites.ts'
 import { Opcode } from '../wire/operations.ts'
 import {
@@ -58,7 +58,7 @@ export class Copies {
   async syncAcrossRegions(what: SyncSelection, options: SyncOptions = {}): Promise<SyncProgress> {
     refuseUnknown(options, ['regions', 'signal', 'onProgress'], 'syncAcrossRegions')
     if (typeof what === 'object')
-      warnOfUnknown(what, ['keys', 'pattern'], 'the selection of syncAcrossRegions')
+      refuseUnknown(what, ['keys', 'pattern'], 'the selection of syncAcrossRegions')
     const { regions, signal, onProgress } = options ?? {}
     if (typeof signal?.addEventListener !== 'function') checkSignal(signal)
     if (onProgress !== undefined && onProgress !== null) checkType(onProgress, 'onProgress', 'function')

@@ -7,7 +7,7 @@ import type { Cache } from '../client/cache.ts'
 import { connect } from '../client/connect.ts'
 import type { ConnectOptions } from '../client/options/client-options.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { checkAwaited, ignoredArguments } from '../kernel/option-checks.ts'
+import { checkAwaited } from '../kernel/option-checks.ts'
 import type { Bus, BusConnection, BusContext, SiteClients } from './bus.ts'
 
 /**
@@ -98,7 +98,7 @@ class DirectClients implements SiteClients {
     if (typeof site === 'object' && 'regionName' in site) return site
     const own: ConnectOptions = typeof site === 'string' ? { nodes: nodesOf(site) } : site
     if ((own.region ?? this.#shared.region ?? this.#region) !== this.#region)
-      ignoredArguments.warn('direct ignored the option "region"; a region has the same name in all sites')
+      throw invalidArgument('a region has the same name in all sites: leave out the option region of direct')
     const key = `${name} ${address}`
     const cache =
       this.#opened.get(key) ?? connect({ ...this.#shared, ...own, region: this.#region, lazy: true })

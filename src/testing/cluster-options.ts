@@ -5,7 +5,7 @@
 
 import type { NodeOptions } from '../control/node-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
-import { isPromise, warnOfUnknown } from '../kernel/option-checks.ts'
+import { isPromise, refuseUnknown } from '../kernel/option-checks.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
 import { SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import type { TestRegion } from './test-regions.ts'
@@ -40,18 +40,18 @@ export const NAMES = {
 
 export function checkNodeOptions(node: Partial<NodeOptions> | undefined): void {
   if (!node) return
-  warnOfUnknown(node, NAMES.node, 'node')
-  warnOfUnknown(node.membership, NAMES.membership, 'node.membership')
-  warnOfUnknown(node.rebalance, NAMES.rebalance, 'node.rebalance')
-  warnOfUnknown(node.snapshots, NAMES.snapshots, 'node.snapshots')
-  warnOfUnknown(node.featureLevels, ['min', 'max'], 'node.featureLevels')
+  refuseUnknown(node, NAMES.node, 'node')
+  refuseUnknown(node.membership, NAMES.membership, 'node.membership')
+  refuseUnknown(node.rebalance, NAMES.rebalance, 'node.rebalance')
+  refuseUnknown(node.snapshots, NAMES.snapshots, 'node.snapshots')
+  refuseUnknown(node.featureLevels, ['min', 'max'], 'node.featureLevels')
   if (node.featureLevels && node.featureLevels.max < SUPPORTED_LEVELS.min)
     throw invalidArgument(`node.featureLevels.max must be at least ${SUPPORTED_LEVELS.min}`)
-  for (const rule of node.access ?? []) warnOfUnknown(rule, NAMES.rule, 'node.access')
+  for (const rule of node.access ?? []) refuseUnknown(rule, NAMES.rule, 'node.access')
   for (const one of node.nodes ?? [])
-    warnOfUnknown(one, ['nodeId', 'address', 'zone', 'weight'], 'node.nodes')
-  for (const group of node.groups ?? []) warnOfUnknown(group, NAMES.group, 'node.groups')
-  for (const job of node.jobs ?? []) warnOfUnknown(job, NAMES.job, 'node.jobs')
+    refuseUnknown(one, ['nodeId', 'address', 'zone', 'weight'], 'node.nodes')
+  for (const group of node.groups ?? []) refuseUnknown(group, NAMES.group, 'node.groups')
+  for (const job of node.jobs ?? []) refuseUnknown(job, NAMES.job, 'node.jobs')
   checkRegions(node.regions)
 }
 
@@ -62,11 +62,11 @@ export function checkRegions(
   if (!Array.isArray(regions ?? []) || regions?.some((region) => !region || isPromise(region)))
     throw invalidArgument("regions must be an array, such as [{ name: 'users' }]")
   for (const region of regions ?? []) {
-    warnOfUnknown(
+    refuseUnknown(
       region,
       ['name', 'group', 'sites', ...moreNames, ...REGION_SETTINGS],
       'a region of a test cluster',
     )
-    warnOfUnknown(region.sites, ['mode', 'source', 'onGap'], 'sites')
+    refuseUnknown(region.sites, ['mode', 'source', 'onGap'], 'sites')
   }
 }

@@ -9,7 +9,7 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { type DataStore, StoreRefusal } from '../client/stores/data-store.ts'
 import { invalidArgument } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 
 export interface DataStoreContractOptions<V> {
   /** The store to test. It must implement `write`, and use a table that is reserved for tests. */
@@ -143,7 +143,7 @@ const STAMPS: Rules = {
 export function dataStoreContract<V>(options: DataStoreContractOptions<V>): DataStoreTest[] {
   if (typeof options.store?.write !== 'function')
     throw invalidArgument('dataStoreContract needs a store with the method write')
-  warnOfUnknown(options, ['store', 'value', 'key', 'refused'], 'dataStoreContract')
+  refuseUnknown(options, ['store', 'value', 'key', 'refused'], 'dataStoreContract')
   const rules = {
     ...BASICS,
     ...(options.store.generation === undefined ? {} : STAMPS),

@@ -15,11 +15,11 @@ import { type Log, silentLog } from '../kernel/log.ts'
 import {
   checkAwaited,
   checkType,
-  ignoredArguments,
   integerIn,
   isPromise,
+  oneOf,
+  refuseUnknown,
   timeLimitMs,
-  warnOfUnknown,
 } from '../kernel/option-checks.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -159,8 +159,8 @@ export class TestCluster {
     if (typeof seed === 'bigint' || typeof seed === 'symbol') throw invalidArgument('seed must be a number')
     const { nodes = 3 } = options
     integerIn(nodes, 'nodes', 1, NODES_MAX)
-    warnOfUnknown(options, NAMES.cluster, 'a test cluster')
-    warnOfUnknown(options.network, NAMES.network, 'network')
+    refuseUnknown(options, NAMES.cluster, 'a test cluster')
+    refuseUnknown(options.network, NAMES.network, 'network')
     checkRegions(options.regions, ['size', 'ttl'])
     checkNodeOptions(options.node)
     this.#options = options
@@ -219,8 +219,8 @@ export class TestCluster {
   /** Starts a process on the node's machine. A restarted node is a new incarnation. */
   startNode(node: TestNode, options: StartOptions = {}): void {
     checkNode(node, 'startNode')
-    warnOfUnknown(options, ['disk'], 'startNode')
-    warnOfChoice(options?.disk, 'disk', ['kept', 'empty'])
+    refuseUnknown(options, ['disk'], 'startNode')
+    oneOf(options?.disk ?? 'kept', 'disk', ['kept', 'empty'])
     const { host, snapshotDisk } = node
     if (options?.disk === 'empty') {
       node.disk.wipe()
@@ -262,8 +262,8 @@ export class TestCluster {
    */
   killNode(node: TestNode, options: KillOptions = {}): NodeCore | undefined {
     checkNode(node, 'killNode')
-    warnOfUnknown(options, ['what'], 'killNode')
-    warnOfChoice(options?.what, 'what', ['process', 'power'])
+    refuseUnknown(options, ['what'], 'killNode')
+    oneOf(options?.what ?? 'process', 'what', ['process', 'power'])
     const { core } = node
     node.core = undefined
     node.disk.crash()
@@ -307,7 +307,8 @@ export class TestCluster {
    */
   connect<V = unknown>(options: ConnectOptions = {}, host = 'app'): Promise<Cache<V>> {
     checkAwaited({ options })
-    if (options?.tls) ignoredArguments.warn('a test cluster ignored the option "tls"; its network has no TLS')
+    if (options?.tls)
+      throw invalidArgument('the network of a test cluster has no TLS: leave out the option tls')
     const machine = this.clientHost(host)
     const nodes = options?.nodes ?? this.nodes.map((node) => node.address)
     const ports = {
@@ -333,7 +334,7 @@ export class TestCluster {
   /** Advances time until `condition` holds. @throws Error after `limitMs` (default 10 s) of virtual time. */
   async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
     checkType(condition, 'the condition of waitFor', 'function')
-    limitMs = timeLimitMs(limitMs, 10_000)
+    limitMs = timeLimitMs(limitMs)
     const untilMs = this.time.monotonicMs() + limitMs
     for (;;) {
       const holds = condition()
@@ -374,9 +375,4 @@ export class TestCluster {
 
 function checkNode(node: TestNode, method: string): void {
   if (node?.host === undefined) throw invalidArgument(`${method} needs a node, such as cluster.nodes[0]`)
-}
-
-function warnOfChoice(value: string | undefined, name: string, choices: readonly string[]): void {
-  if (value !== undefined && !choices.includes(value))
-    ignoredArguments.warn(`the option ${name} was ignored; give '${choices.join("' or '")}'`)
 }

@@ -4,7 +4,7 @@
  */
 
 import { type BootstrapRegion, DEFAULT_REGION } from '../control/node-options.ts'
-import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topology/region-checks.ts'
+import { mistakesIn, refuseMistakes, settingsFrom } from '../topology/region-checks.ts'
 import { type NewRegion, storeDefaults } from '../topology/region-settings.ts'
 
 /**
@@ -15,7 +15,7 @@ export interface TestRegion
   extends NewRegion,
     Partial<Pick<BootstrapRegion, 'name' | 'sites' | 'sizeBytes' | 'ttlMs'>> {}
 
-/** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT for a malformed size or duration. */
+/** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT for an invalid size or duration. */
 export function resolveTestRegions(
   given: readonly TestRegion[],
   replicationFactor: number,
@@ -23,8 +23,7 @@ export function resolveTestRegions(
   const regions = given.map((region): BootstrapRegion => {
     const { name = DEFAULT_REGION.name, size, ttl, maxEntryBytes, maxPendingBytes, ...others } = region
     const converted = settingsFrom({ size, ttl, maxEntryBytes, maxPendingBytes }, name)
-    for (const mistake of mistakesIn(converted, region.write, replicationFactor))
-      warnOfMistake(mistakeText(mistake, name))
+    refuseMistakes(mistakesIn(converted, region.write, replicationFactor), name)
     const defaults = region.write && storeDefaults(region.write, replicationFactor)
     return { ...DEFAULT_REGION, ...defaults, name, ...converted, ...others }
   })

@@ -153,7 +153,7 @@ export class VirtualTime implements Clock, Scheduler {
   async until<T>(promise: Promise<T>, limitMs = 60_000, areClientsIdle?: () => boolean): Promise<T> {
     if (typeof promise?.finally !== 'function')
       throw invalidArgument('give the promise of a call, such as cluster.run(cache.get(key))')
-    limitMs = timeLimitMs(limitMs, 60_000)
+    limitMs = timeLimitMs(limitMs)
     let settled = false
     const watched = promise.finally(() => {
       settled = true

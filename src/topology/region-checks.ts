@@ -1,10 +1,6 @@
-/**
- * Validates the settings of a region. cluster.yaml, the admin service and embedded nodes share these rules.
- *
- * An invalid setting is refused, unless an earlier release accepted it through the same interface. In that case it only
- * causes a warning, so that existing programs keep working.
- */
+/** Validates the settings of a region. cluster.yaml, the admin client and embedded nodes share these rules. */
 
+import { invalidArgument } from '../kernel/errors.ts'
 import { durationIn, integerIn } from '../kernel/option-checks.ts'
 import { isTemporalDuration, parseBytes } from '../kernel/units.ts'
 import {
@@ -62,24 +58,12 @@ export function mistakesIn(given: GivenSettings, write: unknown, factor: number)
   })
 }
 
-/**
- * Returns whether an invalid setting is tolerated for compatibility. This applies to out-of-range limits that earlier
- * releases accepted from the admin service and in embedded nodes.
- */
-export function isToleratedLimit({ setting, found }: Mistake): boolean {
-  if (!Number.isSafeInteger(found) || Number(found) < 0) return false
-  if (setting === 'maxEntryBytes') return Number(found) >= 4096
-  return setting === 'sizeBytes' || setting === 'maxEntries'
-}
-
-export function mistakeText({ setting, found, message }: Mistake, region: string): string {
+/** Throws INVALID_ARGUMENT for the first of `mistakes`, if there is one. */
+export function refuseMistakes([mistake]: readonly Mistake[], region: string): void {
+  if (mistake === undefined) return
+  const { setting, found, message } = mistake
   const shown = typeof found === 'string' ? JSON.stringify(found) : String(found)
-  return `${SETTINGS[setting].option} of region ${region} is ${shown}${message}`
-}
-
-/** Emits a process warning about an invalid setting that is accepted anyway. */
-export function warnOfMistake(text: string): void {
-  process.emitWarning(text, { type: 'CacheWarning', code: 'RINGCACHE_REGION_SETTING' })
+  throw invalidArgument(`${SETTINGS[setting].option} of region ${region} is ${shown}${message}`)
 }
 
 function converted(name: SettingName, value: unknown, what: string): unknown {

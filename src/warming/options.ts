@@ -5,7 +5,7 @@ import type { LoaderOfMany } from '../client/loading/load-options.ts'
 import { checkRoles } from '../client/operations/set.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
-import { checkType, integerIn, numberIn, refuseUnknown, warnOfFlag } from '../kernel/option-checks.ts'
+import { checkFlag, checkType, integerIn, numberIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { Throttle } from '../kernel/timing/throttle.ts'
 
 export type Items<T> = Iterable<T> | AsyncIterable<T>
@@ -136,7 +136,7 @@ export function planOf<T>(options: WarmOptions<T>, method: string, others: reado
   refuseUnknown(options, [...others, ...FUNCTIONS, ...ENTRY_OPTIONS, ...RUN_OPTIONS], method)
   for (const name of FUNCTIONS) if (options[name] !== undefined) checkType(options[name], name, 'function')
   const { ttl, grace, tags, accessControl, encryption, rate, total, signal } = options
-  warnOfFlag(options.refresh, 'refresh')
+  checkFlag(options.refresh, 'refresh')
   if (ttl !== undefined) parseTtlMs(ttl)
   if (grace !== undefined) parseGraceMs(grace)
   if (rate !== undefined) numberIn(rate, 'rate', 1)

@@ -49,8 +49,8 @@ describe('after 30 hits and 10 misses', () => {
   })
 
   it('the admin client reports the hit rate, the latency and the distribution of keys', async () => {
-    const hitRate = expect.closeTo(100 * (await cache.stats()).hitRate, 1)
-    await expect.poll(() => admin.getMetrics()).toMatchObject({ hitRate, entries: 30, missing: [] })
+    const hitPercent = expect.closeTo(100 * (await cache.stats()).hitRate, 1)
+    await expect.poll(() => admin.getMetrics()).toMatchObject({ hitPercent, entries: 30, missing: [] })
     expect((await admin.getMetrics()).avgNetworkLatency).toBeGreaterThan(0)
     const spread = async () => {
       const { keyDistribution, nodeUtilization } = await admin.getDistribution()

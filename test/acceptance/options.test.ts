@@ -1,6 +1,6 @@
 /**
- * Passes an unknown option to each options object of each entry point. The call must reject the option. Where an
- * earlier release accepted unknown options, the call must instead ignore the option and warn once.
+ * Passes an unknown option to each options object of each entry point. A call that changes something must refuse the
+ * option. Reads, and objects that other libraries define, ignore it and warn once.
  */
 
 import { EventEmitter } from 'node:events'
@@ -87,11 +87,16 @@ function casesOf(owner: string, target: () => object, calls: Calls, variant = ''
       const self = target()
       const result = await Reflect.get(self, method).call(self, ...args, { ...required, ...more })
       const end = result?.execute ?? result?.release ?? result?.close
-      if (end !== undefined) await end.call(result)
+      if (end !== undefined) throwFailure(await end.call(result))
       else if (result?.[Symbol.asyncIterator]) await result[Symbol.asyncIterator]().next()
     },
   ])
   return Object.fromEntries(cases)
+}
+
+/** Throws the error of a batch's only operation, which `execute` returns as a result. */
+function throwFailure(results: unknown): void {
+  if (Array.isArray(results) && results[0]?.error) throw results[0].error
 }
 
 const STEPS: Calls = {
@@ -103,35 +108,31 @@ const STEPS: Calls = {
 }
 const BATCHED: Calls = {
   ...STEPS,
-  ...callsWithArgument('k', 'get', 'has', 'delete', 'touch', 'getAndDelete'),
+  ...callsWithArgument('k', 'delete', 'touch', 'getAndDelete'),
   expire: [['k', '1m']],
 }
 const PARTITIONED: Calls = {
   ...BATCHED,
-  ...callsWithArgument('k', 'getEntry', 'ttl', 'lock', 'tryLock'),
+  ...callsWithArgument('k', 'lock', 'tryLock'),
   getOrSet: [['k', () => 1]],
   update: [['k', () => 1]],
   decrement: [['n', 1]],
   withLock: [['k', () => 1]],
-  mget: [[['k']]],
   mset: [[{ k: 1 }]],
   mdelete: [[['k']]],
 }
 const CALLS: Calls = {
   ...PARTITIONED,
-  ...callsWithArgument('k', 'scan', 'keys', 'invalidateTags', 'watch'),
-  ...callsWithoutArguments('stats', 'clear', 'reencrypt', 'removeOldVersions'),
+  ...callsWithArgument('k', 'invalidateTags', 'watch'),
+  ...callsWithoutArguments('clear', 'reencrypt', 'removeOldVersions'),
   getOrSetMany: [[['k'], () => [1]]],
   publish: [['news', 1]],
   subscribe: [['news', () => {}]],
 }
-const READS: Calls = {
-  ...callsWithArgument('k', 'get', 'getEntry', 'has'),
-  mget: [[['k']]],
-  getOrSet: [['k', () => 1]],
-}
+const READS: Calls = { ...callsWithArgument('k', 'get', 'getEntry', 'has'), mget: [[['k']]] }
+const LOADS: Calls = { getOrSet: [['k', () => 1]] }
 const STORED: Calls = {
-  ...READS,
+  ...LOADS,
   ...callsWithArgument('k', 'delete', 'evict'),
   set: [['k', 1]],
   mset: [[{ k: 1 }]],
@@ -142,6 +143,7 @@ async function connectWith(options: object): Promise<void> {
 }
 
 const embed = (embedded: object): Promise<void> => connectWith({ nodes: undefined, embedded })
+const partitioned = () => partitioner(cache, { partitionKey: () => 'default' })
 const version = { partitionEpoch: 1, sequence: 1 }
 const site = (more: object = {}) => ({ name: 'eu', admin, cache, ...more })
 const testCluster = (options: object): void => new TestCluster({ nodes: 1, ...options }).close()
@@ -168,20 +170,17 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'Cache.region': (more) => cache.region('rows', more),
       'Cache.region migrate': (migrate) => cache.region('rows', { version: 'v2', migrate: { ...migrate } }),
       partitioner: (more) => partitioner(cache, { partitionKey: () => 'default', ...more }),
-    },
-    warned: {
       'connect compression': (more) => connectWith({ compression: { algorithm: 'lz4', ...more } }),
       'connect circuitBreaker': (more) => connectWith({ circuitBreaker: { failures: 3, ...more } }),
       'connect auth': (more) => connectWith({ auth: { token: 'abc', ...more } }),
-      'connect auth.token': (more) => connectWith({ auth: { token: () => ({ token: 'abc', ...more }) } }),
       'connect encryption.keys': (more) => connectWith({ encryption: { keys: [{ ...KEY, ...more }] } }),
       ...casesOf('Cache', () => cache, CALLS),
-      ...casesOf('Cache', () => near, READS, ' with a near cache'),
+      ...casesOf('Cache', () => near, LOADS, ' with a near cache'),
       ...casesOf('StoredCache', () => cache.region('rows', { store }), STORED),
-      ...casesOf('Partitioner', () => partitioner(cache, { partitionKey: () => 'default' }), PARTITIONED),
+      ...casesOf('Partitioner', partitioned, PARTITIONED),
       ...casesOf('Batch', () => cache.batch(), BATCHED),
       ...casesOf('Atomic', () => cache.atomic(), STEPS),
-      'Batch.execute': (more) => cache.batch().get('k').execute(more),
+      'Batch.execute': (more) => cache.batch().get('k').execute(more).then(throwFailure),
       'Atomic.execute': (more) => cache.atomic().delete('k').execute(more),
       'Atomic.check version': (more) => cache.atomic().check('k', { version, ...more }),
       'Atomic.check value': (more) => cache.atomic().check('k', { value: 1, ...more }),
@@ -205,19 +204,30 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       ConsistentHashRing: (more) => new ConsistentHashRing(['a'], more),
       'ConsistentHashRing members': (more) => new ConsistentHashRing([{ id: 'a', ...more }]),
     },
+    warned: {
+      'connect auth.token': (more) => connectWith({ auth: { token: () => ({ token: 'abc', ...more }) } }),
+      ...casesOf('Cache', () => cache, {
+        ...READS,
+        ...callsWithArgument('k', 'ttl', 'scan', 'keys'),
+        stats: [[]],
+      }),
+      ...casesOf('Cache', () => near, READS, ' with a near cache'),
+      ...casesOf('StoredCache', () => cache.region('rows', { store }), READS),
+      ...casesOf('Partitioner', partitioned, { ...READS, ttl: [['k']] }),
+      ...casesOf('Batch', () => cache.batch(), callsWithArgument('k', 'get', 'has')),
+    },
   },
   './node': {
     refused: {
       'CacheNode.start config': (more) =>
         CacheNode.start({ config: { nodes: [{ id: 'a', address: UNUSED_ADDRESS, ...more }] }, nodeId: 'a' }),
-    },
-    warned: {
       'CacheNode.start': (more) => CacheNode.start({ config: cluster.file, nodeId: 'none', ...more }),
     },
   },
   './testing': {
-    refused: { 'TestCluster.connect': (more) => withTestCluster((one) => one.connect(more)) },
-    warned: {
+    warned: { checkLinearizability: (more) => checkLinearizability([], more) },
+    refused: {
+      'TestCluster.connect': (more) => withTestCluster((one) => one.connect(more)),
       TestCluster: testCluster,
       createTestCluster: async (more) => (await createTestCluster({ nodes: 1, ...more })).close(),
       'TestCluster network': (network) => testCluster({ network }),
@@ -238,7 +248,6 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       ]),
       'TestCluster.startNode': (more) => withTestCluster((one) => one.startNode(one.addNode(), more)),
       'TestCluster.killNode': (more) => withTestCluster((one) => one.killNode(one.addNode(), more)),
-      checkLinearizability: (more) => checkLinearizability([], more),
       dataStoreContract: (more) => dataStoreContract({ store, value: (n) => n, ...more }),
     },
   },
@@ -248,7 +257,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
     warned: { createCacheHandler: (more) => createCacheHandler({ nodes, ...PATIENT, ...more }).get('k', []) },
   },
   './bentocache': {
-    warned: {
+    refused: {
       ringcacheDriver: (more) => ringcacheDriver({ cache, ...more }),
       ringcacheBus: (more) => ringcacheBus({ cache, ...more }),
       'ringcacheBus retryQueue': (retryQueue) => ringcacheBus({ cache, retryQueue }),
@@ -275,11 +284,11 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'invalidatorSql triggers': (more) =>
         invalidatorSql({ triggers: [{ table: 't', region: 'rows', tags: ['t'], ...more }] }),
       postgresInvalidator: (more) => postgresInvalidator(cache, { ...POSTGRES, ...more }),
+      postgresStore: (more) => postgresStore({ ...POSTGRES, table: 't', ...more }),
     },
-    warned: { postgresStore: (more) => postgresStore({ ...POSTGRES, table: 't', ...more }) },
   },
   './cassandra': {
-    warned: {
+    refused: {
       cassandraStore: (more) => cassandraStore({ ...CASSANDRA, ...more }),
       'cassandraStore with a client': (more) =>
         cassandraStore({ ...TABLE, client: { execute: async () => ({}) }, ...more }),
@@ -294,8 +303,6 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'direct site': (more) => reach(direct({ us: { nodes, ...more } })),
       'direct shared': (more) => reach(direct({ us: { nodes } }, more)),
       'Synchronizer.syncAcrossRegions': (more) => withSynchronizer((one) => one.syncAcrossRegions('k', more)),
-    },
-    warned: {
       'Synchronizer.syncAcrossRegions selection': (more) =>
         withSynchronizer((one) => one.syncAcrossRegions({ keys: [], ...more })),
     },
@@ -346,12 +353,9 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       addSite: (more) => addSite(site(), [], more),
       removeSite: (more) => removeSite('us', [site()], more),
       promoteSite: (more) => promoteSite('us', [site()], more),
-    },
-    warned: {
       'connectAdmin auth': async (more) =>
         (await connectAdmin({ nodes, ...PATIENT, auth: { token: 'abc', ...more } })).close(),
       ...casesOf('Admin', () => admin, {
-        checkSafe: [[]],
         recover: [[], { acceptLoss: true }],
         forceRecovery: [[], { dryRun: true }],
       }),
@@ -359,6 +363,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'AdminJobs.apply jobs': (more) => admin.jobs.apply([{ ...JOB, ...more }], { dryRun: true }),
       'removeSite sites': (more) => removeSite('us', [site(more)], { dryRun: true }),
     },
+    warned: casesOf('Admin', () => admin, { checkSafe: [[]] }),
   },
   './proxy': {
     refused: {
@@ -368,10 +373,12 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
     },
   },
   './kafka': {
-    refused: { kafka: (more) => kafka({ ...KAFKA, ...more }) },
+    refused: {
+      kafka: (more) => kafka({ ...KAFKA, ...more }),
+      'kafka sasl': (more) => kafka({ ...KAFKA, sasl: { mechanism: 'OAUTHBEARER', token: 'abc', ...more } }),
+    },
     warned: {
       'kafka tls': (more) => kafka({ ...KAFKA, tls: { ...{ minVersion: 'TLSv1.3' }, ca: 'pem', ...more } }),
-      'kafka sasl': (more) => kafka({ ...KAFKA, sasl: { mechanism: 'OAUTHBEARER', token: 'abc', ...more } }),
     },
   },
 }
@@ -410,8 +417,8 @@ describe.each(Object.entries(ENTRY_POINTS))(
   (_, { refused = {}, warned = {} }) => {
     for (const [name, call] of Object.entries(refused))
       it(`${name} rejects an unknown option`, async () => {
-        const error = await failureOf(call, { tiemout: 'secret' })
-        expect(error?.message).toContain('tiemout')
+        const error = await failureOf(call, { colour: 'secret' })
+        expect(error?.message).toContain('colour')
         expect(error?.code).toMatch(/^(INVALID_ARGUMENT|CONFIGURATION)$/)
       })
 
@@ -460,28 +467,23 @@ describe('coverage of the unknown-option tests', () => {
   })
 })
 
-describe('an option that has no effect', () => {
-  it.each<[string, () => unknown]>([
-    [
-      'compression ignored `enabled`',
-      () => connectWith({ compression: { algorithm: 'lz4', enabled: 'no' } }),
-    ],
-    ['close ignored the option "timeout"', async () => (await cluster.connect()).close({ timeout: '1s' })],
-    ['direct ignored the option "region"', () => reach(direct({ us: { nodes, region: 'rows' } }))],
-    ['extend ignored a string', () => cache.withLock('k', (lock) => lock.extend('30s' as never))],
-    [
-      'a condition ignored the option "version"',
-      () => cache.delete('k', { when: { version, valueVersion: version } }),
-    ],
-    ['a test cluster ignored the option "tls"', () => withTestCluster((one) => one.connect({ tls: true }))],
-    [
-      'region ignored the option "batchSize"',
-      () => [cache.region('rows', { store }), cache.region('rows', { store, batchSize: 7 })],
-    ],
-  ])('causes one warning that says: %s', async (message, call) => {
-    const warnings = recordWarnings()
-    await call()
-    await call()
-    expect(warnings()).toEqual([expect.stringContaining(message)])
+it.each<[string, () => unknown]>([
+  ['compression.enabled must be true or false', () => connectWith({ compression: { enabled: 'no' } })],
+  ['close needs drain: true', () => near.close({ timeout: '1s' })],
+  ['leave out the option region', () => reach(direct({ us: { nodes, region: 'rows' } }))],
+  ['extend must be an object', () => cache.withLock('k', (lock) => lock.extend('30s' as never))],
+  ['has no option "version"', () => cache.delete('k', { when: { version, valueVersion: version } })],
+  ['leave out the option tls', () => withTestCluster((one) => one.connect({ tls: true }))],
+  ['another batchSize', () => [5, 7].map((batchSize) => cache.region('rows', { store, batchSize }))],
+])('an option that would have no effect is refused with the message "%s"', async (message, call) => {
+  expect(await failureOf(call, {})).toMatchObject({
+    code: 'INVALID_ARGUMENT',
+    message: expect.stringContaining(message),
   })
+})
+
+it('close can be used as a signal handler', async () => {
+  const client = await cluster.connect()
+  await client.close('SIGTERM' as never)
+  await expect(client.get('k')).rejects.toMatchObject({ code: 'CLOSED' })
 })

@@ -60,9 +60,9 @@ describe.skipIf(!s3ServerInstalled)('cluster backups in S3', () => {
       const known = await writeVaried(from, 800)
       const faults: readonly S3Fault[] = ['error-500', 'slow-down-503', 'cut', 'cut-answer']
       fault = (_method, number) => (number % 4 === 1 ? (faults[(number >> 2) % 4] as S3Fault) : 'none')
-      const made = await resultOf<BackupManifest>(three.addresses, 'snapshot', 'create', 'monday')
+      const made = await resultOf<BackupManifest>(three.addresses, 'backup', 'create', 'monday')
       expect(made.entries).toBeGreaterThanOrEqual(known.length)
-      const verified = await resultOf<Verification>(three.addresses, 'snapshot', 'verify', 'monday')
+      const verified = await resultOf<Verification>(three.addresses, 'backup', 'verify', 'monday')
       expect(verified).toMatchObject({ isGood: true, entries: made.entries })
       expect(proxy.requests).toBeGreaterThan(20)
 
@@ -73,30 +73,30 @@ describe.skipIf(!s3ServerInstalled)('cluster backups in S3', () => {
       })
       await using into = await connect({ ...PATIENT, nodes: two.addresses })
       const to = ['--to', `s3://${BUCKET}/daily?endpoint=${endpoint}`]
-      const report = await resultOf<RestoreReport>(two.addresses, 'snapshot', 'restore', 'monday', ...to)
+      const report = await resultOf<RestoreReport>(two.addresses, 'backup', 'restore', 'monday', ...to)
       expect(report).toMatchObject({ kept: 0, refused: 0, damaged: [] })
       await expectVaried(into, known)
 
       // If every S3 request fails, the backup ends with a clear error and the cluster keeps serving.
       fault = () => 'error-500'
-      const failed = await ask(three.addresses, 'snapshot', 'create', 'tuesday')
+      const failed = await ask(three.addresses, 'backup', 'create', 'tuesday')
       expect([failed.code, failed.stderr]).toEqual([2, expect.stringContaining('after 5 tries')])
       fault = (method, _number, path) => (method === 'PUT' && path.includes('.data') ? 'error-500' : 'none')
-      const late = await ask(three.addresses, 'snapshot', 'create', 'tuesday')
+      const late = await ask(three.addresses, 'backup', 'create', 'tuesday')
       expect([late.code, late.stderr]).toEqual([
         2,
         expect.stringMatching(/node\d: writing s3:.*after 5 tries/),
       ])
       expect(await from.get('default:a:3')).toBeDefined()
       fault = () => 'none'
-      const listed = await resultOf<BackupListing[]>(three.addresses, 'snapshot', 'list')
+      const listed = await resultOf<BackupListing[]>(three.addresses, 'backup', 'list')
       expect(listed.map(({ name, state }) => [name, state])).toEqual([
         ['tuesday', 'incomplete'],
         ['monday', 'complete'],
       ])
-      await resultOf(three.addresses, 'snapshot', 'create', 'tuesday', '--resume')
-      await resultOf(three.addresses, 'snapshot', 'delete', 'monday')
-      const left = await resultOf<BackupListing[]>(three.addresses, 'snapshot', 'list')
+      await resultOf(three.addresses, 'backup', 'create', 'tuesday', '--resume')
+      await resultOf(three.addresses, 'backup', 'delete', 'monday')
+      const left = await resultOf<BackupListing[]>(three.addresses, 'backup', 'list')
       expect(left.map(({ name, state }) => [name, state])).toEqual([['tuesday', 'complete']])
     } finally {
       await proxy.close()
@@ -118,7 +118,7 @@ describe.skipIf(!s3ServerInstalled)('cluster backups in S3', () => {
       await using cache = await connect({ ...PATIENT, nodes: nodes.addresses })
       await writeVaried(cache, 100)
       hangs = true
-      const create = startCommand(nodes.addresses, 'snapshot', 'create', 'x')
+      const create = startCommand(nodes.addresses, 'backup', 'create', 'x')
       let writes = 0
       let isOver = false
       const load = (async () => {
@@ -144,12 +144,12 @@ describe.skipIf(!s3ServerInstalled)('cluster backups in S3', () => {
     const place = storage(server.endpoint, 'wrong/')
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'not-the-secret')
     await using nodes = await startNodeProcesses(PORT + 30, 1, { ...FAST, ...place })
-    const { code, stderr } = await ask(nodes.addresses, 'snapshot', 'create', 'x')
+    const { code, stderr } = await ask(nodes.addresses, 'backup', 'create', 'x')
     expect([code, stderr]).toEqual([3, expect.stringContaining('the credentials are refused')])
     expect(stderr).not.toContain('not-the-secret')
     for (const name of ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']) vi.stubEnv(name, undefined)
     await using bare = await startNodeProcesses(PORT + 35, 1, { ...FAST, ...place })
-    const missing = await ask(bare.addresses, 'snapshot', 'list')
+    const missing = await ask(bare.addresses, 'backup', 'list')
     expect([missing.code, missing.stderr]).toEqual([1, expect.stringContaining('AWS_ACCESS_KEY_ID')])
   })
 })

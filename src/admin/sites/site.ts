@@ -14,13 +14,7 @@
  */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import {
-  checkFlag,
-  checkType,
-  isOptionsObject,
-  refuseUnknown,
-  warnOfUnknown,
-} from '../../kernel/option-checks.ts'
+import { checkFlag, checkType, isOptionsObject, refuseUnknown } from '../../kernel/option-checks.ts'
 import { isJoining, NO_SITES } from '../../topology/sites.ts'
 import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/services/admin.ts'
 import type { Admin } from '../admin.ts'
@@ -66,7 +60,7 @@ export interface SiteOptions {
   readonly dryRun?: boolean | undefined
 }
 
-/** Checks the options of a procedure. An ignored `dryRun` or `keep` would delete entries, so wrong flags are refused. */
+/** Checks the options of a procedure. */
 export function checkSiteOptions(options: unknown, others: readonly string[], what: string): void {
   refuseUnknown(options, ['regions', 'confirm', 'dryRun', ...others], what)
   if (!isOptionsObject(options)) throw invalidArgument(`the options of ${what} must be an object`)
@@ -191,7 +185,7 @@ export async function survey(sites: readonly Site[]): Promise<SurveyedSite[]> {
   )
     throw invalidArgument('give each site as { name, admin, cache }, and await both clients')
   for (const site of sites as readonly Site[]) {
-    warnOfUnknown(site, ['name', 'admin', 'cache', 'address'], 'a site')
+    refuseUnknown(site, ['name', 'admin', 'cache', 'address'], 'a site')
     checkType(site.name, 'the name of a site', 'string')
     for (const address of [site.address ?? ''].flat()) checkType(address, 'address', 'string')
   }

@@ -7,7 +7,7 @@
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import {
   ConditionCode,
@@ -137,7 +137,7 @@ export class Mutation {
       const name: string = isValueVersion ? 'valueVersion' : 'version'
       const version: unknown = isValueVersion ? when.valueVersion : (when as { version?: unknown }).version
       if (!isVersion(version)) throw invalidArgument(`when.${name} must be a version that a call returned`)
-      warnOfUnknown(when, [name], 'a condition')
+      refuseUnknown(when, [name], 'a condition')
       this.conditionEpoch = version.partitionEpoch + (isValueVersion ? VALUE_VERSION_OFFSET : 0)
       this.conditionSequence = version.sequence
       this.conditionCluster = clusterOf(version)

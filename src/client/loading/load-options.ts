@@ -1,7 +1,7 @@
 /** The options of `getOrSet`, and what its loader gets. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { ignoredArguments, warnOfFlag } from '../../kernel/option-checks.ts'
+import { checkFlag } from '../../kernel/option-checks.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
 import { replicationOf } from '../calls/replication.ts'
 import type { Entry } from '../operations/entry.ts'
@@ -122,8 +122,6 @@ export const DEFAULT_LOAD_TTL_MS = 30_000
 
 export interface LoadSettings {
   readonly options: GetOrSetOptions
-  /** The options that say how many replicas must hold the loaded value, without a wrong `durability`. */
-  readonly writeOptions: Pick<SetOptions, 'durability' | 'replication'>
   readonly timeoutMs: number
   readonly softTimeoutMs: number
   /** The option `hardTimeout`, or `Infinity` if there is no limit. */
@@ -158,14 +156,14 @@ function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
     throw invalidArgument(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
   replicationOf(options)
-  warnOfFlag(options.fresh, 'fresh')
-  warnOfFlag(options.returnEarly, 'returnEarly')
+  durabilityCode(options.durability)
+  checkFlag(options.fresh, 'fresh')
+  checkFlag(options.returnEarly, 'returnEarly')
   if (options.ttl !== undefined) parseTtlMs(options.ttl)
   if (options.negativeTtl !== undefined) parseTtlMs(options.negativeTtl)
   const hardTimeoutMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
   return {
     options,
-    writeOptions: writeOptionsOf(options),
     timeoutMs,
     softTimeoutMs: positiveMs(options.softTimeout, 'softTimeout', 500),
     hardTimeoutMs,
@@ -199,14 +197,4 @@ function positiveMs(value: Duration | undefined, name: string, defaultMs: number
   const ms = parseDurationMs(value, name)
   if (!(ms >= 1)) throw invalidArgument(`${name} is ${JSON.stringify(value)}; give at least 1 millisecond`)
   return ms
-}
-
-function writeOptionsOf(options: GetOrSetOptions): LoadSettings['writeOptions'] {
-  try {
-    durabilityCode(options.durability)
-    return options
-  } catch {
-    ignoredArguments.warn("the option durability was ignored; give 'one', 'quorum' or 'all'")
-    return options.replication === undefined ? {} : { replication: options.replication }
-  }
 }

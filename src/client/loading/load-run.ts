@@ -313,7 +313,7 @@ export class LoadRun {
   /** Builds the write that stores the loaded value. @throws CacheError if the value or an option is invalid */
   #buildWrite(value: unknown, when?: SetOptions['when']): SetMutation {
     const { region, key, settings, token } = this.#request
-    const { options, writeOptions } = settings
+    const { options } = settings
     const { ttl = options.ttl, grace = options.grace } = this.#loaderOptions
     const { accessControl = options.accessControl, encryption = options.encryption } = this.#loaderOptions
     const givenTtl = value === undefined ? options.negativeTtl : ttl
@@ -324,7 +324,7 @@ export class LoadRun {
       ...(grace === undefined ? {} : { grace }),
       tags: this.#allTags(),
       accessControl,
-      ...(writeOptions.durability === undefined ? {} : { durability: writeOptions.durability }),
+      ...(options.durability === undefined ? {} : { durability: options.durability }),
       ...(options.replication === undefined ? {} : { replication: options.replication }),
       ...(encryption === undefined ? {} : { encryption }),
       ...(when === undefined ? {} : { when }),
@@ -337,7 +337,7 @@ export class LoadRun {
     const { token, settings } = this.#request
     try {
       return await this.#write(
-        notFoundMutation(token, this.#encodedTags(), settings.writeOptions, this.#core.settings),
+        notFoundMutation(token, this.#encodedTags(), settings.options, this.#core.settings),
       )
     } catch {
       return false

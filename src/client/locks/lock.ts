@@ -8,7 +8,7 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
-import { ignoredArguments, warnOfUnknown } from '../../kernel/option-checks.ts'
+import { refuseUnknown } from '../../kernel/option-checks.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { type Attempt, fencingToken, type LockToken } from '../../wire/locks.ts'
 import { checkSignal } from '../calls/signals.ts'
@@ -129,7 +129,7 @@ export class HeldLock implements Lock {
   }
 
   async extend(options?: CallOptions): Promise<void> {
-    warnOfUnknown(options, ['timeout', 'signal'], 'extend')
+    refuseUnknown(options, ['timeout', 'signal'], 'extend')
     checkSignal(options?.signal)
     if (!this.isHeld) throw this.#lostError()
     const ttlStart = await this.#services.extend(this, options)
@@ -140,8 +140,9 @@ export class HeldLock implements Lock {
     this.#armTimer()
   }
 
-  release(options?: CallOptions): Promise<void> {
-    warnOfUnknown(options, ['timeout', 'signal'], 'release')
+  async release(options?: CallOptions): Promise<void> {
+    refuseUnknown(options, ['timeout', 'signal'], 'release')
+    checkSignal(options?.signal)
     if (this.#releasePromise !== undefined) return this.#releasePromise
     const released = this.#release(options)
     this.#releasePromise = released
@@ -171,7 +172,7 @@ export class HeldLock implements Lock {
     this.#checkExpiry()
     if (this.#state === 'held') this.#state = 'released'
     this.#timer?.cancel()
-    await this.#services.release(this, withoutWrongSignal(options))
+    await this.#services.release(this, options)
   }
 
   #checkExpiry(): void {
@@ -192,16 +193,5 @@ export class HeldLock implements Lock {
     const { signal } = this.#abort
     if (this.#state === 'lost') return signal.reason as CacheError
     return new CacheError('LOCK_LOST', `the lock ${quoteKey(this.key)} was released`, { key: this.key })
-  }
-}
-
-/** A wrong signal must not keep a lock from being released. */
-function withoutWrongSignal(options: CallOptions | undefined): CallOptions | undefined {
-  try {
-    checkSignal(options?.signal)
-    return options
-  } catch {
-    ignoredArguments.warn('release ignored the option signal; give an AbortSignal')
-    return options?.timeout === undefined ? undefined : { timeout: options.timeout }
   }
 }

@@ -1,7 +1,7 @@
 /** `publish` and `subscribe` of a region. */
 
 import { CacheError, invalidArgument, throwIfAborted } from '../../kernel/errors.ts'
-import { checkType, warnOfUnknown } from '../../kernel/option-checks.ts'
+import { checkType, refuseUnknown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { PublishOptions } from '../options/client-options.ts'
@@ -96,7 +96,7 @@ function parseChannelOrPattern(
   name: string | ChannelPattern,
 ): { channel: string | undefined; pattern: Uint8Array } {
   if (typeof name === 'object' && name !== null && 'pattern' in name) {
-    warnOfUnknown(name, ['pattern'], 'the first argument of subscribe')
+    refuseUnknown(name, ['pattern'], 'the first argument of subscribe')
     return { channel: undefined, pattern: encodePattern(prefix, name.pattern) }
   }
   checkChannel(name)

@@ -6,7 +6,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import {
@@ -244,7 +244,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
         return { kind: 'version', partitionEpoch, sequence, clusterId: conditionCluster }
       }
       if ('value' in expected) {
-        warnOfUnknown(expected, ['value'], 'a condition')
+        refuseUnknown(expected, ['value'], 'a condition')
         const { values } = this.#calls.core
         values.encodeToCompare(this.#calls.region, expected.value)
         checkSize(values, INLINE_VALUE_BYTES_MAX)

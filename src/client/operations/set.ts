@@ -6,7 +6,7 @@
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { readRoleList, readTagList, Status } from '../../wire/results.ts'
@@ -228,6 +228,6 @@ export function checkRoles(accessControl: AccessControl): readonly string[] {
     roles.every((role) => typeof role === 'string' && role !== '' && Buffer.byteLength(role) < TAG_BYTES_MAX)
   if (!isValid)
     throw invalidArgument(`accessControl is { roles: [...] } with 1 to ${ENTRY_ROLES_MAX} names of roles`)
-  warnOfUnknown(accessControl, ['roles'], 'accessControl')
+  refuseUnknown(accessControl, ['roles'], 'accessControl')
   return accessControl.roles
 }

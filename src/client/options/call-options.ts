@@ -1,9 +1,8 @@
 /**
  * Checks the options of every call.
  *
- * Writes refuse an options argument that is not an object, the options of other cache libraries, and misspelt options,
- * because ignoring them could store an entry for ever or overwrite one. Other unknown members are ignored, because
- * callers may pass a larger object. Reads ignore whatever they cannot use. Each ignored option causes one warning.
+ * A call that changes something refuses unknown options, and an options argument that is not an object. Reads ignore
+ * whatever they cannot use, with one warning for each ignored option.
  *
  * The check costs one look-up for each option that the caller passes.
  */
@@ -14,19 +13,12 @@ import { editDistance } from '../../kernel/text/edit-distance.ts'
 import { checkSignal } from '../calls/signals.ts'
 import {
   display,
-  isForeignName,
   normalizeOptionName,
   type Suggestion,
   suggestionForOption,
   suggestionsForArguments,
 } from './foreign-options.ts'
-import {
-  DATA_SENDING_METHODS,
-  type Method,
-  OPTIONS_BY_METHOD,
-  SINGLE_KEY_METHODS,
-  STRICT_METHOD_OPTIONS,
-} from './methods.ts'
+import { type Method, OPTIONS_BY_METHOD, SINGLE_KEY_METHODS, STRICT_METHOD_OPTIONS } from './methods.ts'
 
 /** One to fifteen minutes, an hour and a day. */
 const USUAL_SECONDS: ReadonlySet<number> = new Set([60, 120, 300, 600, 900, 3600, 86_400])
@@ -65,7 +57,7 @@ export class CallOptionsCheck {
   suspectsSeconds = true
   #wasTtlSuspect = false
   readonly #warnings = new IgnoredArguments()
-  /** The unknown members of each method that have been warned about, and need no further check. */
+  /** The unknown members of each read that have been warned about, and need no further check. */
   readonly #ignoredNames: Partial<Record<Method, Set<string>>> = {}
 
   /**
@@ -121,19 +113,12 @@ export class CallOptionsCheck {
     const members = options as Readonly<Record<string, unknown>>
     const value = members[name]
     if (value === undefined) return
-    if (DATA_SENDING_METHODS.has(method) && asksForSecurity(name, value))
-      throw securityOptionError(method, name)
-    const replacement = replacementFor(method, name, value)
-    if (replacement !== undefined && method in STRICT_METHOD_OPTIONS) refuseMembers(method, name, members)
-    if (isForeignName(name) || SECURITY_OPTION_NAMES.has(normalizeOptionName(name))) {
-      // This name is not added to `#ignoredNames`: `nx: false` is harmless, but a later `nx: true` must be refused.
-      if (value === false || value === null) return
-    } else if (!this.#warnings.isFull) {
+    if (method in STRICT_METHOD_OPTIONS) refuseMembers(method, name, members)
+    if (!this.#warnings.isFull) {
       this.#ignoredNames[method] ??= new Set()
       this.#ignoredNames[method].add(name)
     }
-    const advice =
-      replacement === undefined ? `it has ${[...OPTIONS_BY_METHOD[method]].join(', ')}` : `use ${replacement}`
+    const advice = adviceOn(method, [[name, value]])
     this.#warnings.warn(
       `${method} ignored the unknown option ${display(name)}: ${advice}`,
       `${method} ${name}`,
@@ -174,13 +159,19 @@ export function mergeOptions<T extends object>(
 
 /** Throws an error that names the member `wrongName`, and suggests a replacement for each wrong member. */
 function refuseMembers(method: Method, wrongName: string, members: Readonly<Record<string, unknown>>): never {
-  const advice = new Set<string>()
-  for (const [name, value] of Object.entries(members)) {
-    if (value === undefined || OPTIONS_BY_METHOD[method].has(name)) continue
-    const replacement = replacementFor(method, name, value)
-    if (replacement !== undefined) advice.add(replacement)
-  }
-  throw invalidArgument(`${method} has no option ${display(wrongName)}: use ${[...advice].join(', ')}`)
+  if (asksForSecurity(wrongName, members[wrongName])) throw securityOptionError(method, wrongName)
+  const wrong = Object.entries(members).filter(
+    ([name, value]) => value !== undefined && !OPTIONS_BY_METHOD[method].has(name),
+  )
+  throw invalidArgument(`${method} has no option ${display(wrongName)}: ${adviceOn(method, wrong)}`)
+}
+
+/** Names the replacements for unknown members, or all options of the method if there is no replacement. */
+function adviceOn(method: Method, members: readonly [name: string, value: unknown][]): string {
+  const replacements = new Set(members.flatMap(([name, value]) => replacementFor(method, name, value) ?? []))
+  return replacements.size > 0
+    ? `use ${[...replacements].join(', ')}`
+    : `it has ${[...OPTIONS_BY_METHOD[method]].join(', ')}`
 }
 
 /** Returns the advice for an unknown member, or undefined if it does not look like a cache option. */

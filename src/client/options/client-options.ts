@@ -7,15 +7,7 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import {
-  checkType,
-  ignoredArguments,
-  integerIn,
-  oneOf,
-  refuseUnknown,
-  shown,
-  warnOfUnknown,
-} from '../../kernel/option-checks.ts'
+import { checkType, integerIn, oneOf, refuseUnknown, shown } from '../../kernel/option-checks.ts'
 import {
   type Bytes,
   type Duration,
@@ -413,7 +405,7 @@ function tokenSource(auth: ConnectOptions['auth']): TokenSource {
   } catch (error) {
     throw invalidArgument(`${(error as Error).message}: give a token, or a function that returns one`)
   }
-  warnOfUnknown(auth, ['token'], 'auth')
+  refuseUnknown(auth, ['token'], 'auth')
   return auth.token
 }
 
@@ -433,7 +425,7 @@ function breakerSettings(breaker: ConnectOptions['circuitBreaker']): ClientSetti
     throw invalidArgument(
       "circuitBreaker must be { failures, retryAfter }, such as { failures: 20, retryAfter: '1s' }",
     )
-  warnOfUnknown(breaker, ['failures', 'retryAfter'], 'circuitBreaker')
+  refuseUnknown(breaker, ['failures', 'retryAfter'], 'circuitBreaker')
   return {
     failures: failures as number,
     retryAfterMs: parsePositiveMs(breaker.retryAfter ?? 1000, 'circuitBreaker.retryAfter'),
@@ -447,8 +439,8 @@ function compressionThreshold(compression: ConnectOptions['compression'] = true)
   const { enabled = true, algorithm = 'lz4', threshold } = options
   if (algorithm !== 'lz4')
     throw invalidArgument(`compression.algorithm is ${JSON.stringify(algorithm)}; only 'lz4' is supported`)
-  warnOfUnknown(options, ['enabled', 'algorithm', 'threshold'], 'compression')
-  if (typeof enabled !== 'boolean') ignoredArguments.warn('compression ignored `enabled`; give true or false')
+  refuseUnknown(options, ['enabled', 'algorithm', 'threshold'], 'compression')
+  checkType(enabled, 'compression.enabled', 'boolean')
   const bytes = parseBytes(threshold ?? COMPRESSION_THRESHOLD_BYTES, 'compression.threshold')
   return enabled === false ? Number.POSITIVE_INFINITY : bytes
 }

@@ -5,14 +5,7 @@ import { invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { type Bytes, parseBytes } from '../../kernel/units.ts'
-import {
-  isToleratedLimit,
-  type Mistake,
-  mistakesIn,
-  mistakeText,
-  settingsFrom,
-  warnOfMistake,
-} from '../../topology/region-checks.ts'
+import { mistakesIn, refuseMistakes, settingsFrom } from '../../topology/region-checks.ts'
 import {
   type NewRegion,
   newSettings,
@@ -190,19 +183,10 @@ export function resolveMemoryBytes(embedded: EmbeddedOptions): number | undefine
 
 function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
   const { name } = region
-  const invalidNameMessage = `an embedded region needs a name of ${NAME_ALLOWED}, not ${JSON.stringify(name)}`
-  if (typeof name !== 'string' || name === '' || name.length > 64) throw invalidArgument(invalidNameMessage)
-  if (!isName(name)) warnOfMistake(invalidNameMessage)
+  if (typeof name !== 'string' || !isName(name))
+    throw invalidArgument(`an embedded region needs a name of ${NAME_ALLOWED}, not ${JSON.stringify(name)}`)
   refuseUnknown(region, REGION_OPTIONS, `region ${name}`)
   const settings = settingsFrom(region, name)
-  for (const mistake of mistakesIn(settings, settings.write, 1)) {
-    if (!isTolerated(mistake, settings.write !== undefined)) throw invalidArgument(mistakeText(mistake, name))
-    warnOfMistake(mistakeText(mistake, name))
-  }
+  refuseMistakes(mistakesIn(settings, settings.write, 1), name)
   return { name, ...newSettings(settings, 1) }
-}
-
-/** Whether earlier releases accepted this mistake. It then causes only a warning, so that programs keep working. */
-function isTolerated(mistake: Mistake, hasStore: boolean): boolean {
-  return isToleratedLimit(mistake) || (hasStore && ['ttlMs', 'maxPendingBytes'].includes(mistake.setting))
 }

@@ -73,12 +73,8 @@ const DURATION = /^\s*\d+(?:\.\d+)?\s*(?:ms|s|m|h|d)\s*$/
 
 /** Returns undefined if no known cache library has an option of this name, or if the value asks for nothing. */
 export function suggestionForOption(name: string, value: unknown): Suggestion | undefined {
-  return isForeignName(name) ? SUGGESTERS_BY_NAME[normalizeOptionName(name)]?.(value) : undefined
-}
-
-/** Whether a known cache library has an option of this name. */
-export function isForeignName(name: string): boolean {
-  return Object.hasOwn(SUGGESTERS_BY_NAME, normalizeOptionName(name))
+  const normalized = normalizeOptionName(name)
+  return Object.hasOwn(SUGGESTERS_BY_NAME, normalized) ? SUGGESTERS_BY_NAME[normalized]?.(value) : undefined
 }
 
 /** Normalises an option name to lower case without hyphens and underscores. */

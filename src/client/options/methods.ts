@@ -318,27 +318,3 @@ export const SINGLE_KEY_METHODS: ReadonlySet<Method> = new Set([
   'getAndDelete',
   'getAndTouch',
 ])
-
-/**
- * Methods that store or send data. They refuse unknown options that ask for encryption or access control, because
- * ignoring those would leave the data unprotected.
- */
-export const DATA_SENDING_METHODS: ReadonlySet<Method> = new Set([
-  'set',
-  'mset',
-  'an entry of mset',
-  'getOrSet',
-  'getOrSetMany',
-  'context.set',
-  'publish',
-  'increment',
-  'decrement',
-  'count',
-  'rateLimit',
-  'batch.execute',
-  'atomic.execute',
-  'atomic.set',
-  'atomic.increment',
-  'atomic.count',
-  'atomic.rateLimit',
-] as const)

@@ -5,7 +5,7 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { escapeGlob } from '../../kernel/glob/escape-glob.ts'
-import { ignoredArguments, shown } from '../../kernel/option-checks.ts'
+import { checkType, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { sendWrite } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
@@ -101,11 +101,10 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
       const names = [...BUILT_IN_STRATEGIES.keys(), ...strategies.keys()].join(', ')
       throw invalidArgument(`there is no strategy ${shown(strategy)}; there are: ${names}`)
     }
-    if (builtIn !== byTag && args[1] !== undefined) {
-      const advice = `invalidate('${strategy}', target) takes one target and no options`
-      if (typeof args[1] === 'string') throw invalidArgument(`${advice}: call it once for each target`)
-      ignoredArguments.warn(`${advice}, so it ignored its other arguments`)
-    }
+    if (builtIn !== byTag && args[1] !== undefined)
+      throw invalidArgument(
+        `invalidate('${strategy}', target) takes one target and no options: call it once for each target`,
+      )
     if (!calls.core.router.hasTopology) await calls.locate('invalidate', undefined)
     await builtIn(calls, args)
   })
@@ -113,8 +112,7 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function registerStrategy({ core }: RegionCalls, name: string, strategy: InvalidationStrategy): void {
-  if (Object(name) === name)
-    ignoredArguments.warn(`the name of an invalidation strategy is ${shown(name)}; give a string`)
+  checkType(name, 'the name of an invalidation strategy', 'string')
   if (typeof strategy !== 'function') throw invalidArgument('an invalidation strategy must be a function')
   if (BUILT_IN_STRATEGIES.has(name))
     throw invalidArgument(`the strategy ${name} is built in: choose another name`)

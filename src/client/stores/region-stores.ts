@@ -1,7 +1,6 @@
 /** Holds what all `cache.region(…)` objects of one region share in a client: the link to the store, and the flusher. */
 
 import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import { ignoredArguments } from '../../kernel/option-checks.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
 import { RegionHandle } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
@@ -56,8 +55,8 @@ export class RegionStores implements FeatureHooks {
       for (const option of ['flushInterval', 'batchSize', 'storeTimeout']) {
         const optionValue: unknown = Reflect.get(form, option)
         if (optionValue !== undefined && optionValue !== Reflect.get(existingStore.form, option))
-          ignoredArguments.warn(
-            `region ignored the option "${option}"; give it in the first call with this store`,
+          throw invalidArgument(
+            `the store of the region ${name} is in use with another ${option}: give the option in the first call with this store`,
           )
       }
       return existingStore

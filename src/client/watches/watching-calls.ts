@@ -1,7 +1,7 @@
 /** `watch` of a region. */
 
 import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import { refuseUnknown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import type { Router } from '../connection/router.ts'
@@ -72,7 +72,7 @@ export function watch<T>(
 
 function parseKeyOrPattern(router: Router, region: RegionHandle, name: string | KeyPattern): WatchedName {
   if (typeof name === 'object' && name !== null && 'pattern' in name) {
-    warnOfUnknown(name, ['pattern'], 'the first argument of watch')
+    refuseUnknown(name, ['pattern'], 'the first argument of watch')
     return { region, key: undefined, name: encodePattern(region.prefix, name.pattern) }
   }
   const target = targetOf(router, region, name)

@@ -4,7 +4,7 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import * as is from '../../kernel/shapes.ts'
 import { levelOf, levelOfSetting } from '../../topology/feature-levels/features.ts'
-import { isToleratedLimit, type Mistake, mistakesIn, mistakeText } from '../../topology/region-checks.ts'
+import { type Mistake, mistakesIn, refuseMistakes } from '../../topology/region-checks.ts'
 import {
   FIXED_SETTINGS,
   type GivenSettings,
@@ -26,7 +26,7 @@ export function buildNewRegion(
   requestedSettings: GivenSettings,
 ): Omit<RegionRecord, 'regionId'> {
   checkName('region', name)
-  refuseMistakes(name, requestedSettings, requestedSettings.write, replicationFactor)
+  checkSettings(name, requestedSettings, requestedSettings.write, replicationFactor)
   return { name, group, ...requireSupported(topology, newSettings(requestedSettings, replicationFactor)) }
 }
 
@@ -49,7 +49,7 @@ export function buildAlteredRegion(
     throw invalidArgument(
       `\`${SETTINGS[immutableName].option}\` is fixed when a region is created: create another region, and drop ${name}`,
     )
-  refuseMistakes(
+  checkSettings(
     name,
     requestedSettings,
     currentRegion.write,
@@ -77,27 +77,30 @@ export function checkName(kind: 'region' | 'group', name: string): void {
   if (!isName(name)) throw invalidArgument(`invalid ${kind} name "${name}": use ${NAME_ALLOWED}`)
 }
 
-function refuseMistakes(
+function checkSettings(
   name: string,
   requestedSettings: GivenSettings,
   writeMode: unknown,
   factor: number,
 ): void {
-  const mistake = mistakesIn(requestedSettings, writeMode, factor).find(
-    (one) => !wasAcceptedByEarlierReleases(one, Boolean(writeMode)),
+  const mistakes = mistakesIn(requestedSettings, writeMode, factor)
+  refuseMistakes(
+    mistakes.filter((one) => !mayBeStored(one, Boolean(writeMode))),
+    name,
   )
-  if (mistake !== undefined) throw invalidArgument(mistakeText(mistake, name))
 }
 
 /**
- * Whether earlier releases accepted this invalid value. Scripts, backups and exports from those releases may contain
- * the value, so it stays accepted, and `ringcache/admin` only warns.
+ * Returns whether a backup or an export may contain this invalid value. A node accepts such a value, because a restore
+ * and an import create their regions through these calls. `ringcache/admin` and cluster.yaml refuse it in new input.
  */
-function wasAcceptedByEarlierReleases(mistake: Mistake, hasStore: boolean): boolean {
-  const { setting, found: value } = mistake
-  if (setting === 'minInSync') return is.count(value) && value <= 7
-  if (setting === 'maxPendingBytes') return hasStore ? is.count(value) && value !== 0 : value === 0
-  return setting === 'write' ? value === '' : isToleratedLimit(mistake)
+function mayBeStored({ setting, found: value }: Mistake, hasStore: boolean): boolean {
+  if (setting === 'write') return value === ''
+  if (!is.count(value)) return false
+  if (setting === 'minInSync') return value <= 7
+  if (setting === 'maxPendingBytes') return hasStore ? value !== 0 : value === 0
+  if (setting === 'maxEntryBytes') return value >= 4096
+  return setting === 'sizeBytes' || setting === 'maxEntries'
 }
 
 function requireSupported(topology: Topology, settings: RegionSettings): RegionSettings {

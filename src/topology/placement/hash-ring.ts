@@ -14,7 +14,7 @@
 
 import { hash as digestOf } from 'node:crypto'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { numberIn, shown, warnOfUnknown } from '../../kernel/option-checks.ts'
+import { numberIn, refuseUnknown, shown } from '../../kernel/option-checks.ts'
 import { type Circle, placeBounded } from './bounded-placement.ts'
 import { type RingMember, zoneOf } from './ring-member.ts'
 
@@ -55,7 +55,7 @@ export class ConsistentHashRing implements Circle {
    * @throws CacheError CONFIGURATION if an option or a weight is out of range or two members share an id
    */
   constructor(members: readonly (RingMember | string)[] = [], options: RingOptions = {}) {
-    warnOfUnknown(options, ['virtualNodes', 'loadFactor', 'hash'], 'a ring')
+    refuseUnknown(options, ['virtualNodes', 'loadFactor', 'hash'], 'a ring')
     const { virtualNodes = 200, loadFactor = 1.05, hash = sha256Place } = options
     demand(virtualNodes >= 150 && virtualNodes <= 256, `virtualNodes is ${virtualNodes}; use 150 to 256`)
     demand(loadFactor >= 1.01 && loadFactor <= 2, `loadFactor is ${loadFactor}; use 1.01 to 2`)
@@ -210,7 +210,7 @@ function memberOf(node: RingMember | string, weight?: number): RingMember {
     typeof member?.id === 'string' && member.id !== '',
     "a node of a ring must be an id, such as 'cache-1:7401', or an object with id, weight and zone",
   )
-  warnOfUnknown(member, ['id', 'weight', 'zone'], 'a node of a ring')
+  refuseUnknown(member, ['id', 'weight', 'zone'], 'a node of a ring')
   return weight === undefined ? member : { ...member, weight }
 }
 

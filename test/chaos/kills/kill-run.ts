@@ -249,7 +249,7 @@ class KillRun {
     const endsAll = uniform(this.#random) < 0.3
     const name = `backup-${this.#backups + 1}`
     counters.start()
-    const making = this.#commandLine.ask('snapshot', 'create', name, ...this.#place, '--rate', BACKUP_RATE)
+    const making = this.#commandLine.ask('backup', 'create', name, ...this.#place, '--rate', BACKUP_RATE)
     await sleep(this.#between(200, 5000))
     const endedMs = nowMs()
     const stopped = endsAll ? counters.stop() : undefined
@@ -260,7 +260,7 @@ class KillRun {
     const { code } = await making
     await counters.stop()
     await this.#untilSafe()
-    if (code !== 0) await this.#retryCommand('snapshot', 'create', name, ...this.#place, '--resume')
+    if (code !== 0) await this.#retryCommand('backup', 'create', name, ...this.#place, '--resume')
     this.#backups++
     await this.#verify(name, this.#place)
     await counters.check(
@@ -271,7 +271,7 @@ class KillRun {
 
   async #killRestore(): Promise<void> {
     const counters = this.#counters
-    const restore = ['snapshot', 'restore', `backup-${this.#backups}`, ...this.#place, '--prefix', 'still-']
+    const restore = ['backup', 'restore', `backup-${this.#backups}`, ...this.#place, '--prefix', 'still-']
     await counters.deleteSomeConstantEntries()
     const restoring = this.#commandLine.ask(...restore, '--rate', BACKUP_RATE)
     await sleep(this.#between(200, 5000))
@@ -311,7 +311,7 @@ class KillRun {
   }
 
   async #verify(name: string, place: readonly string[]): Promise<void> {
-    const { code, output } = await this.#commandLine.ask('snapshot', 'verify', name, ...place)
+    const { code, output } = await this.#commandLine.ask('backup', 'verify', name, ...place)
     this.#verified++
     // Ignore a failed verification if the backup no longer exists. The retention policy may have removed the backup in
     // the meantime.
@@ -320,13 +320,13 @@ class KillRun {
   }
 
   async #isListed(name: string, place: readonly string[]): Promise<boolean> {
-    const { code, output } = await this.#commandLine.ask('snapshot', 'list', ...place, '-o', 'json')
+    const { code, output } = await this.#commandLine.ask('backup', 'list', ...place, '-o', 'json')
     return code !== 0 || (JSON.parse(output) as BackupListing[]).some((backup) => backup.name === name)
   }
 
   async #verifyScheduled(): Promise<void> {
     for (const place of [['--to', join(this.#options.folder, 'scheduled')], this.#place]) {
-      const { code, output } = await this.#commandLine.ask('snapshot', 'list', ...place, '-o', 'json')
+      const { code, output } = await this.#commandLine.ask('backup', 'list', ...place, '-o', 'json')
       if (code !== 0) {
         this.#problems.push(`backups can't be listed: ${output}`)
         continue

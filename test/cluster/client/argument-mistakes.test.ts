@@ -5,8 +5,6 @@
 
 import { EventEmitter } from 'node:events'
 import { afterEach, expect, it, vi } from 'vitest'
-import { Admin } from '../../../src/admin/admin.ts'
-import { EveryNode } from '../../../src/admin/every-node.ts'
 import * as procedures from '../../../src/admin/index.ts'
 import { partitioner } from '../../../src/client/partitioner.ts'
 import { compareVersions } from '../../../src/kernel/ids.ts'
@@ -92,6 +90,17 @@ const REFUSED: Case[] = [
   ['cache', 'getOrSetMany', 'the list threw an error', THROWING, load],
   ['cache', 'count', 'restartTtl must be true or false', 'a', 1, { ttl: '1h', restartTtl: 'true' }],
   ['cache', 'invalidate', 'call it once for each target', 'pattern', 'a*', 'b*'],
+  ['cache', 'invalidate', 'takes one target and no options', 'pattern', 'a*', {}],
+  ['cache', 'getOrSet', 'returnEarly must be true or false', 'a', load, { returnEarly: 1 }],
+  ['cache', 'getOrSet', 'fresh must be true or false', 'a', load, { fresh: '0' }],
+  ['cache', 'getOrSet', 'durability is null', 'a', load, { durability: null }],
+  ['cache', 'registerInvalidationStrategy', 'must be a string', PROMISE, load],
+  ['cache', 'close', 'drain must be true or false', { drain: 'true' }],
+  ['cache', 'close', 'must be an object', 5000],
+  ['lock', 'release', 'must be an AbortSignal', { signal: PROMISE }],
+  ['warmer', 'warm', 'refresh must be true or false', ['a'], { refresh: 'true' }],
+  ['cluster', 'run', 'the time limit is of type object', PROMISE, { timeout: 5 }],
+  ['regions', 'drop', 'force must be true or false', 'users', { force: 'no' }],
   ['cache', 'invalidate', 'there is no strategy 7', 7n],
   ['cache', 'scan', 'cursor', '*', { cursor: Symbol('a') }],
   ['atomic', 'delete', 'call it once for each key', 'a', 'b'],
@@ -163,15 +172,6 @@ it.each(REFUSED)('%s.%s refuses a wrong argument with a message that contains "%
 it.each<Case>([
   ['cache', 'get', 'allowStale was ignored', 'a', { allowStale: 'true' }],
   ['cache', 'mget', 'allowStale was ignored', ['a'], { allowStale: 'true' }],
-  ['cache', 'getOrSet', 'returnEarly was ignored', 'a', load, { returnEarly: 1 }],
-  ['cache', 'getOrSet', 'fresh was ignored', 'a', load, { fresh: '0' }],
-  ['cache', 'getOrSet', 'durability was ignored', 'a', load, { durability: null }],
-  ['cache', 'registerInvalidationStrategy', 'give a string', PROMISE, load],
-  ['lock', 'release', 'ignored the option signal', { signal: PROMISE }],
-  ['cache', 'close', 'drain was ignored', { drain: 'true' }],
-  ['cache', 'invalidate', 'ignored its other arguments', 'pattern', 'a*', {}],
-  ['warmer', 'warm', 'refresh was ignored', ['a'], { refresh: 'true' }],
-  ['cluster', 'run', 'a time limit was ignored', PROMISE, { timeout: 5 }],
 ])('%s.%s succeeds with a warning that contains "%s"', async (...row) => {
   const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
   await attempt(...row)
@@ -235,12 +235,3 @@ it.each(['us', new Set(['us']), ['us'].values()])(
     expect(send.mock.lastCall?.[1]?.regions).toEqual(['us'])
   },
 )
-
-it('checkSafe waits for a safe cluster if the option wait is 1 instead of true', async () => {
-  const time = new testing.VirtualTime()
-  const call = async () => ({ safe: time.monotonicMs() > startMs, nodes: [], reasons: [] })
-  const startMs = time.monotonicMs()
-  const nodes = new EveryNode((address) => ({ address, call, close: () => {} }), ['one:1'], 5000)
-  const answer = callMethod(new Admin({ nodes, clock: time, scheduler: time }), 'checkSafe', [{ wait: 1 }])
-  expect(await time.until(Promise.resolve(answer))).toMatchObject({ safe: true })
-})

@@ -69,15 +69,6 @@ describe('unsupported arguments of set', () => {
     }
     expect(cluster.received).toHaveLength(0)
   })
-
-  it('set rejects nx: true, even after an earlier call with nx: false has succeeded', async () => {
-    const { untyped, run, failure } = await open()
-    await run(untyped['set']?.('k', 1, { nx: false }) as Promise<unknown>)
-    expect(await failure(untyped['set']?.('k', 2, { nx: true }) as Promise<unknown>)).toMatchObject({
-      code: 'INVALID_ARGUMENT',
-    })
-    expect(warnings()).toEqual([])
-  })
 })
 
 describe('unsupported arguments of writes other than set', () => {
@@ -144,18 +135,6 @@ describe('harmless extra arguments', () => {
     expect(warnings()).toEqual([])
   })
 
-  it('a repeated write warns only once about each unknown option', async () => {
-    const { untyped, run, cluster } = await open()
-    const job = { id: 7, next: 'mail', ttl: 5000 }
-    for (let i = 0; i < 3; i++) await run(untyped['set']?.('k', 1, job) as Promise<unknown>)
-    expect(cluster.received.map((op) => op.ttlMs)).toEqual([5000, 5000, 5000])
-    expect(warnings()).toEqual([
-      expect.stringMatching(/^set ignored the unknown option 'id': it has .*ttl/),
-      expect.stringMatching(/^set ignored the unknown option 'next'/),
-    ])
-    expect(warn.mock.calls[0]?.[1]).toEqual({ type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
-  })
-
   it('a read ignores extra arguments, and suggests the correct usage in a single warning', async () => {
     const { cache, untyped, run } = await open()
     await run(cache.mset({ a: 1, b: 2 }))
@@ -172,6 +151,7 @@ describe('harmless extra arguments', () => {
       "get ignored the unknown option 'raed': use read",
       "keys ignored the unknown option 'count': use batchSize",
     ])
+    expect(warn.mock.calls[0]?.[1]).toEqual({ type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
   })
 
   it('a client warns about at most 256 different unknown options', async () => {

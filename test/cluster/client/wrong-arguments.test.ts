@@ -72,8 +72,6 @@ describe.each(SETUPS)('near cache $nearCache, write $write, table $isTable, pref
         // A load returns its value despite wrong tags or roles, but must not store the value without them.
         if (/getOrSet(Many)?$/.test(path) && /^(tags|accessControl) /.test(title))
           isMeant ||= outcome.result === result && outcome.change === undefined
-        // These reads worked in earlier releases, so they only warn.
-        if (/^fresh /.test(title)) isMeant ||= outcome.error === undefined && warn.mock.calls.length > 0
         if (path === 'peek' && !setup.nearCache) isMeant ||= outcome.error === undefined
         if (!isMeant) faults.push(`${path}: ${title}: ${outcome.error ?? 'succeeded'}: ${outcome.result}`)
       }

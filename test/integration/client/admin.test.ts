@@ -61,9 +61,6 @@ describe('the admin client', () => {
     expect(metrics).toMatchObject({ hits, misses, hitPercent, sets: before.sets + 90, missing: [] })
     // The application's hit percentage equals the nodes' hit percentage, because no client has a near cache.
     expect(metrics.applicationHitPercent).toEqual(hitPercent)
-    // The deprecated fields hold the same percentages.
-    expect(metrics.hitRate).toBe(metrics.hitPercent)
-    expect(metrics.applicationHitRate).toBe(metrics.applicationHitPercent)
     expect(metrics.avgNetworkLatency).toBeGreaterThan(0)
     expect(metrics.families.find(({ name }) => name === 'ringcache_entries')?.samples).toHaveLength(4)
     const nodesWithShare = async (): Promise<string[]> =>

@@ -22,7 +22,7 @@ it('a backup of format 5 restores its regions, entries and tags, but no entry wh
   await using cluster = await startNodeCluster(25_500, 3)
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
 
-  const report = await resultOf(cluster.addresses, 'snapshot', 'restore', 'monday', '--to', folder)
+  const report = await resultOf(cluster.addresses, 'backup', 'restore', 'monday', '--to', folder)
 
   expect(report).toMatchObject({ written: 5, damaged: [], refusals: [] })
   expect(await resultOf(cluster.addresses, 'region', 'list')).toMatchObject([

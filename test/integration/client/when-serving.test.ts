@@ -1,6 +1,5 @@
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { expect, it } from 'vitest'
 import { silentLog } from '../../../src/kernel/log.ts'
-import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
 import { CacheNode } from '../../../src/node/cache-node.ts'
 import { callMethod } from '../../support/generators/wrong-arguments.ts'
 
@@ -16,12 +15,10 @@ it('the timeout error of whenServing() says why the node cannot connect to a mis
     .toMatch(/it has no connection to b \(127\.0\.0\.1:22092: .*(ECONNREFUSED|refused)/)
 })
 
-it('whenServing() accepts a time limit with a unit, and close() warns of an invalid limit', async () => {
-  const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
-  onTestFinished(() => warn.mockRestore())
+it('whenServing() accepts a time limit with a unit, and close() accepts the name of a signal', async () => {
   await using node = await CacheNode.start({ config: { nodes }, nodeId: 'a', log: silentLog })
   const waiting = Promise.allSettled([callMethod(node, 'whenServing', ['1ms'])])
+  await expect(callMethod(node, 'close', ['soon'])).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   await callMethod(node, 'close', ['SIGTERM'])
-  expect.soft(await waiting).toMatchObject([{ reason: { message: expect.stringContaining('after 1 ms') } }])
-  expect(warn.mock.calls.join()).toContain('a time limit was ignored')
+  expect(await waiting).toMatchObject([{ reason: { message: expect.stringContaining('after 1 ms') } }])
 })

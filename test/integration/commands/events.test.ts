@@ -30,8 +30,7 @@ const ringcache = (...args: string[]): Promise<Printed> => ask(ASKED, ...args)
 
 const startCluster = (): Promise<NodeCluster> =>
   startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
-const badBackup = (place: string): Promise<Printed> =>
-  ringcache('snapshot', 'create', 'monday', '--to', place)
+const badBackup = (place: string): Promise<Printed> => ringcache('backup', 'create', 'monday', '--to', place)
 
 it('the commands `events tail` and `metrics show` cover all nodes', async () => {
   await using cluster = await startCluster()

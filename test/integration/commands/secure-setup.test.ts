@@ -53,11 +53,11 @@ it('restoring a backup brings back the access rules of a cluster that uses TLS a
     )
     expect(allowed.stderr).toContain('the region carts, which does not exist')
     await command('auth', 'revoke', 'mallory')
-    await command('snapshot', 'create', 'one')
+    await command('backup', 'create', 'one')
   }
   {
     await using _ = await start()
-    const { stdout } = await command('snapshot', 'restore', 'one')
+    const { stdout } = await command('backup', 'restore', 'one')
     expect(stdout).toContain('applied: access rules: 1\napplied: revoked credentials: 1')
     await using shop = await client()
     expect(await shop.get('cart:1')).toBe('tea')

@@ -210,7 +210,7 @@ describe('data stores with a cluster', () => {
   })
 
   it.each([
-    ['snapshot create one', 'snapshot restore one'],
+    ['backup create one', 'backup restore one'],
     [
       `snapshot export --file ${join(folder, 'all.jsonl')}`,
       `snapshot import --file ${join(folder, 'all.jsonl')}`,
@@ -236,9 +236,9 @@ describe('data stores with a cluster', () => {
 
   it('a restore recreates a dropped write-through region as write-through', async () => {
     await json('region create lost --write through')
-    await json('snapshot create two')
+    await json('backup create two')
     await json('region drop lost --accept-loss')
-    await json('snapshot restore two')
+    await json('backup restore two')
     expect(await json('region list')).toContainEqual(
       expect.objectContaining({ name: 'lost', write: 'through' }),
     )

@@ -45,7 +45,7 @@ async function store(name: string, encryption: object): Promise<string> {
   await cache.set('large', 'BUTTERFLY'.repeat(20_000))
   await cache.set('gone', 'x', { tags: 'hexagonal', grace: '1h', ttl: '1h' })
   await cache.invalidateTags('hexagonal', { mode: 'stale' })
-  await resultOf([address], 'snapshot', 'create', 'one')
+  await resultOf([address], 'backup', 'create', 'one')
   // Wait for two snapshots, because only the second is sure to have begun after the writes above.
   for (const key of ['first', 'second']) {
     const writtenMs = Date.now()

@@ -119,17 +119,17 @@ describe('scheduled backups', () => {
       (await observed.admin.jobHistory({ name: 'backup' })).runs.filter(({ outcome }) => outcome === 'done')
         .length
     await expect.poll(done, { interval: 200 }).toBeGreaterThan(3)
-    await resultOf(addresses, 'snapshot', 'schedule', '--never')
+    await resultOf(addresses, 'backup', 'schedule', '--never')
     const underWay = async (): Promise<number> => (await observed.admin.listJobs({})).runs.length
     await expect.poll(underWay, { interval: 200 }).toBe(0)
     const runs = await resultOf<EndedRunMessage[]>(addresses, 'jobs', 'history', 'backup')
     expect(runs.filter(({ outcome }) => outcome === 'failed')).toEqual([])
-    const backups = await resultOf<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
+    const backups = await resultOf<{ name: string; state: string }[]>(addresses, 'backup', 'list')
     const complete = backups.filter(({ state }) => state === 'complete')
     // The two newest backups are kept. A third may remain if the node that ran the last backup died before deleting old
     // backups.
     expect(complete.length).toBeGreaterThanOrEqual(2)
     expect(complete.length).toBeLessThanOrEqual(3)
-    for (const { name } of complete) await resultOf(addresses, 'snapshot', 'verify', name)
+    for (const { name } of complete) await resultOf(addresses, 'backup', 'verify', name)
   })
 })

@@ -126,8 +126,8 @@ it('the dashboard shows a failed backup only until a later backup succeeds on an
     replication: { factor: 2, partitions: 8 },
   })
   const overview = async (): Promise<string> => (await fetch(`http://${HTTP.text}/dashboard/overview`)).text()
-  await ask([node.address], 'snapshot', 'create', 'monday', '--to', import.meta.filename)
+  await ask([node.address], 'backup', 'create', 'monday', '--to', import.meta.filename)
   await expect.poll(overview).toContain('node1 reports backup.failed')
-  await resultOf([other.address], 'snapshot', 'create', 'monday', '--to', folderForTest())
+  await resultOf([other.address], 'backup', 'create', 'monday', '--to', folderForTest())
   await expect.poll(overview).not.toContain('backup.failed')
 })

@@ -72,7 +72,7 @@ it('a node loads no module for a backup into a folder, because that would stall 
   rmSync(join(config.folder, 'modules'))
   const loaded = await modulesLoadedBy(config, async () => {
     const to = ['--to', join(config.folder, 'backups'), '-a', config.addresses.join(), ...PATIENT_COMMAND]
-    expect(await runCommand(['snapshot', 'create', 'monday', ...to])).toMatchObject({ code: 0 })
+    expect(await runCommand(['backup', 'create', 'monday', ...to])).toMatchObject({ code: 0 })
   })
   expect(new Set(loaded)).toEqual(new Set(atStart))
   expect(loaded.filter((module) => module.includes('aws-sdk'))).toEqual([])

@@ -107,9 +107,9 @@ it.each([
   const accessControl = { roles: ['support'] }
   await admin.set('user:hidden', 1, { accessControl })
   await admin.set('user:open', 2)
-  expect(await commandAs('admin', 'snapshot', ...save)).toMatchObject({ code: 0 })
+  expect(await commandAs('admin', 'backup', ...save)).toMatchObject({ code: 0 })
   await admin.clear()
-  expect(await commandAs('admin', 'snapshot', ...load)).toMatchObject({ code: 0 })
+  expect(await commandAs('admin', 'backup', ...load)).toMatchObject({ code: 0 })
   expect(await admin.getEntry('user:hidden')).toMatchObject({ value: 1, accessControl })
   expect(await web.mget(['user:hidden', 'user:open'])).toEqual([undefined, 2])
 })

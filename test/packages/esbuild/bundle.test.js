@@ -97,7 +97,7 @@ for (const [format, outfile, ...flags] of [
     try {
       await Promise.race([once(child.stdout, 'data'), closed])
       assert.equal(errors, '')
-      await promisify(execFile)('node_modules/.bin/ringcache', ['snapshot', 'list', '-a', '127.0.0.1:21871'])
+      await promisify(execFile)('node_modules/.bin/ringcache', ['backup', 'list', '-a', '127.0.0.1:21871'])
     } finally {
       child.stdin.end()
       await closed

@@ -2,7 +2,7 @@
  * Tests that cluster.yaml, the admin service and an embedded node validate the settings of a region in the same way.
  */
 
-import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { NewRegion } from '../../../src/admin/index.ts'
 import { resolveRegions } from '../../../src/client/options/embedded.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
@@ -17,15 +17,12 @@ let created = 0
 beforeAll(async () => {
   cluster = await createTestCluster({ nodes: 1 })
 })
-afterEach(() => vi.restoreAllMocks())
 afterAll(() => cluster.close())
 
 function inFile(name: string, options: object): object | undefined {
   const nodes = [{ id: 'n', address: '127.0.0.1:7401' }]
   const file = { nodes, memory: { limit: '128mb' }, regions: { [name]: options } }
-  const { regions, warnings } = resolveClusterConfig(file)
-  for (const warning of warnings) process.emitWarning(warning)
-  return regions.at(-1)
+  return resolveClusterConfig(file).regions.at(-1)
 }
 
 function byAdmin(name: string, options: object): Promise<object> {
@@ -38,16 +35,13 @@ function embedded(name: string, options: object): object | undefined {
 
 /**
  * Creates a region through cluster.yaml, the admin service and an embedded node. Returns for each of the three either
- * `refused`, `warned`, or the resulting settings.
+ * `refused` or the resulting settings.
  */
 async function verdictsOn(options: object, name = `region-${created++}`): Promise<unknown[]> {
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
   const verdicts: unknown[] = []
   for (const create of [inFile, byAdmin, embedded]) {
-    warn.mockClear()
     try {
-      const settings = { coherent: false, ...settingsIn((await create(name, options)) ?? {}) }
-      verdicts.push(warn.mock.calls.length > 0 ? 'warned' : settings)
+      verdicts.push({ coherent: false, ...settingsIn((await create(name, options)) ?? {}) })
     } catch (error) {
       if (!(error instanceof CacheError)) throw error
       verdicts.push('refused')
@@ -98,35 +92,30 @@ it.each([
   { write: 'later' },
   { maxPendingBytes: '1mb' },
   { colour: 'red' },
+  { size: '1kb' },
+  { maxEntries: 2 ** 50 },
+  { maxEntryBytes: 2 ** 52 },
+  { minInSync: 0 },
+  { minInSync: 2 },
+  { maxPendingBytes: 0 },
+  { write: 'behind', maxPendingBytes: 0 },
+  { write: 'behind', maxPendingBytes: '1kb' },
+  { write: 'behind', ttl: 'none' },
 ])('%j is refused by cluster.yaml, the admin API and an embedded node', async (options) => {
   expect(await verdictsOn(options)).toEqual(['refused', 'refused', 'refused'])
 })
 
-it.each<[NewRegion, ...string[]]>([
-  [{ size: '1kb' }, 'refused', 'warned', 'warned'],
-  [{ maxEntries: 2 ** 50 }, 'refused', 'warned', 'warned'],
-  [{ maxEntryBytes: 2 ** 52 }, 'refused', 'warned', 'warned'],
-  [{ minInSync: 0 }, 'refused', 'warned', 'refused'],
-  [{ minInSync: 2 }, 'refused', 'warned', 'refused'],
-  [{ maxPendingBytes: 0 }, 'refused', 'warned', 'refused'],
-  [{ write: 'behind', maxPendingBytes: 0 }, 'refused', 'refused', 'warned'],
-  [{ write: 'behind', maxPendingBytes: '1kb' }, 'refused', 'warned', 'warned'],
-  [{ write: 'behind', ttl: 'none' }, 'warned', 'refused', 'warned'],
-])(
-  'the invalid options %j cause an error, or only a warning where earlier releases accepted them',
-  async (options, ...verdicts) => {
-    expect(await verdictsOn(options)).toEqual(verdicts)
-  },
-)
-
-it('a region name with a space is refused, except that an embedded node only warns', async () => {
-  expect(await verdictsOn({}, 'my region/1')).toEqual(['refused', 'refused', 'warned'])
+it('a region name with a space is refused', async () => {
+  expect(await verdictsOn({}, 'my region/1')).toEqual(['refused', 'refused', 'refused'])
 })
 
-it('altering a valid setting of a region does not warn about its existing invalid settings', async () => {
-  await verdictsOn({ size: '1kb', minInSync: 2 }, 'odd')
-  const warn = vi.spyOn(process, 'emitWarning').mockClear()
-  const altered = await cluster.run(adminOf(cluster).regions.alter('odd', { ttl: '1m' }))
-  expect(altered).toMatchObject({ sizeBytes: 1024, minInSync: 2, ttlMs: 60_000 })
-  expect(warn).not.toHaveBeenCalled()
+it('a region gets the invalid settings of a backup or export, and only valid changes afterwards', async () => {
+  const { api, regions } = adminOf(cluster)
+  const settings = { sizeBytes: 1024, minInSync: 2 }
+  await cluster.run(api.createRegion({ name: 'odd', group: '', settings }))
+  expect(await cluster.run(regions.alter('odd', { ttl: '1m' }))).toMatchObject({ ...settings, ttlMs: 60_000 })
+  for (const change of [{ size: '2kb' }, { minInSync: 3 }])
+    await expect(cluster.run(regions.alter('odd', change))).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+    })
 })

@@ -17,7 +17,7 @@ it('each ignored argument causes one warning, up to 256 warnings in total', () =
 })
 
 it('an unknown option is allowed if it is undefined or inherited', () => {
-  expect(() => refuseUnknown({ a: 1, b: undefined, __proto__: { c: 1 } }, ['a'], 'f')).not.toThrow()
+  expect(() => refuseUnknown({ a: 1, b: undefined, __proto__: { c: 1 } } as object, ['a'], 'f')).not.toThrow()
 })
 
 it('range checks include both bounds', () => {
@@ -27,7 +27,7 @@ it('range checks include both bounds', () => {
 })
 
 it.each<[string, () => unknown]>([
-  ['f has no option "b"; there are: a', () => refuseUnknown({ b: false }, ['a'], 'f')],
+  ['f has no option "b"; there are: a', () => refuseUnknown({ b: false } as object, ['a'], 'f')],
   ['the options of f must be an object', () => refuseUnknown('a', ['a'], 'f')],
   ['n is 1.5; give an integer from 1 to 2', () => integerIn(1.5, 'n', 1, 2)],
   ['n is 3; give an integer from 1 to 2', () => integerIn(3, 'n', 1, 2)],

@@ -70,7 +70,7 @@ export function descriptionsOf(
 }
 
 function descriptionOf(schema: string, trigger: InvalidationTrigger): Description {
-  refuseUnknown(Object(trigger), ['table', 'region', 'tags', 'keys', 'columns'], 'a trigger')
+  refuseUnknown(Object(trigger) as object, ['table', 'region', 'tags', 'keys', 'columns'], 'a trigger')
   checkName('a trigger: table', trigger?.table)
   checkName('a trigger: region', trigger.region)
   const [table, region] = [quotedTable(trigger.table), literal(trigger.region)]
