@@ -1,7 +1,7 @@
 /** The cluster's jobs: their schedules, runs and results. */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
 import type {
   AdminApi,
@@ -113,7 +113,7 @@ export class AdminJobs {
     const isList: boolean = Array.isArray(wanted)
     if (!isList || wanted.some((job) => typeof job?.name !== 'string'))
       throw invalidArgument('jobs.apply needs an array of jobs, each with a name')
-    for (const job of wanted) warnOfUnknown(job, FIELDS, 'a job of jobs.apply')
+    for (const job of wanted) refuseUnknown(job, FIELDS, 'a job of jobs.apply')
     const api = this.#link.nodes.any()
     const known = (await api.listJobs({})).jobs.map(({ definition }) => definition)
     const changed = wanted.filter((job) => !known.some((one) => isSame(one, job)))

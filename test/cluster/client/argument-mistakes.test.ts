@@ -99,7 +99,7 @@ const REFUSED: Case[] = [
   ['cache', 'close', 'must be an object', 5000],
   ['lock', 'release', 'must be an AbortSignal', { signal: PROMISE }],
   ['warmer', 'warm', 'refresh must be true or false', ['a'], { refresh: 'true' }],
-  ['cluster', 'run', 'the time limit is of type object', PROMISE, { timeout: 5 }],
+  ['cluster', 'run', 'the time limit is {"timeout":5}', PROMISE, { timeout: 5 }],
   ['regions', 'drop', 'force must be true or false', 'users', { force: 'no' }],
   ['cache', 'invalidate', 'there is no strategy 7', 7n],
   ['cache', 'scan', 'cursor', '*', { cursor: Symbol('a') }],

@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { resolveTestRegions } from '../../../src/testing/test-regions.ts'
 import { Status } from '../../../src/wire/results.ts'
 import { recreateRegion } from '../../simulation/harness/recreated-region.ts'
 import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
@@ -39,12 +40,11 @@ describe('a node that is sent hostile frames', () => {
         partitionCount: PARTITIONS,
         backlogBytes: 4 * 1024 * 1024,
         memoryLimitBytes: 256 * 1024 * 1024,
+        regions: resolveTestRegions(
+          [{}, { name: 'small', maxEntries: 40, ttlMs: 200 }, { name: 'rows', write: 'behind' }],
+          3,
+        ).map((one) => (one.write ? { ...one, maxPendingBytes: 4000 } : one)),
       },
-      regions: [
-        {},
-        { name: 'small', maxEntries: 40, ttlMs: 200 },
-        { name: 'rows', write: 'behind', maxPendingBytes: 4000 },
-      ],
     })
     await cluster.start()
     const honest = new RawClient(

@@ -7,6 +7,7 @@ import type { NewRegion } from '../../../src/admin/index.ts'
 import { resolveRegions } from '../../../src/client/options/embedded.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
+import { AdminService } from '../../../src/node/admin/admin-service.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { REGION_SETTINGS, SETTINGS, settingsIn } from '../../../src/topology/region-settings.ts'
 import { adminOf } from '../../support/sites/sites.ts'
@@ -110,9 +111,16 @@ it('a region name with a space is refused', async () => {
 })
 
 it('a region gets the invalid settings of a backup or export, and only valid changes afterwards', async () => {
-  const { api, regions } = adminOf(cluster)
+  const { regions } = adminOf(cluster)
+  const control = cluster.nodes[0]?.core?.admin ?? expect.fail()
+  const service = new AdminService({
+    control,
+    nodeId: 'node-1',
+    clock: cluster.time,
+    scheduler: cluster.time,
+  })
   const settings = { sizeBytes: 1024, minInSync: 2 }
-  await cluster.run(api.createRegion({ name: 'odd', group: '', settings }))
+  await cluster.run(service.createRegion({ name: 'odd', group: '', settings }))
   expect(await cluster.run(regions.alter('odd', { ttl: '1m' }))).toMatchObject({ ...settings, ttlMs: 60_000 })
   for (const change of [{ size: '2kb' }, { minInSync: 3 }])
     await expect(cluster.run(regions.alter('odd', change))).rejects.toMatchObject({

@@ -16,6 +16,7 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { resolveTestRegions } from '../../../src/testing/test-regions.ts'
 import { type Coverage, noCoverage } from './coverage.ts'
 import { Faults } from './faults.ts'
 import { unhealed } from './healing.ts'
@@ -91,18 +92,18 @@ class StoreRun {
         ...(this.#chance(0.3) && { backlogBytes: 128 * 1024 }),
         ...(this.#chance(0.5) && { membership: HASTY }),
         ...(this.#hasLoss && this.#chance(0.7) && { snapshots }),
+        // These are the node's own settings, because the small pending limit is below the minimum for users.
+        regions: resolveTestRegions(
+          [
+            {},
+            { name: REGION, write, ttlMs: TTL_MS, maxEntries: this.#chance(0.5) ? 3 : 0 },
+            ...COLD_REGIONS,
+          ],
+          3,
+        ).map((one) =>
+          one.name === REGION ? { ...one, maxPendingBytes: this.#chance(0.2) ? 600 : 1_000_000 } : one,
+        ),
       },
-      regions: [
-        {},
-        {
-          name: REGION,
-          write,
-          ttlMs: TTL_MS,
-          maxEntries: this.#chance(0.5) ? 3 : 0,
-          maxPendingBytes: this.#chance(0.2) ? 600 : 1_000_000,
-        },
-        ...COLD_REGIONS,
-      ],
       log: (nodeId) => this.#log.of(nodeId),
       ...(options.brokenRules && { brokenRules: options.brokenRules }),
     })
