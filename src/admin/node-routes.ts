@@ -31,8 +31,6 @@ export interface NodeRoutesPorts {
 
 /** The advertised address of a node with a detour is tried again after this many calls. */
 const CALLS_PER_CHECK = 10
-/** Releases up to 1.2 relay nothing, and those before 1.0 state no version. */
-const WITHOUT_RELAYS = /^($|0\.|1\.[0-2]\.)/
 
 export class NodeRoutes {
   readonly #ports: NodeRoutesPorts
@@ -80,7 +78,7 @@ export class NodeRoutes {
       return this.#use(node, advertised)
     for (const address of ports.relayAddresses(node)) {
       const status = await ports.status({ address }, 2 * shortMs).catch(() => undefined)
-      if (status === undefined || WITHOUT_RELAYS.test(status.version)) continue
+      if (status === undefined) continue
       const route = {
         ...advertised,
         relay: { address, target: { clusterId: status.clusterId, nodeId: node.nodeId } },

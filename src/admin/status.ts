@@ -1,9 +1,5 @@
-/**
- * Builds the overview of a cluster. Each node is asked directly for its version, because nodes of earlier releases
- * cannot relay the versions of other nodes.
- */
+/** Builds the overview of a cluster. Each node is asked directly for its version. */
 
-import { UNREPORTED_VERSION } from '../wire/release.ts'
 import type { NodeViewMessage, StatusReply } from '../wire/services/admin.ts'
 import type { AdminLink } from './link.ts'
 
@@ -33,7 +29,7 @@ export async function clusterStatus({ nodes }: AdminLink): Promise<ClusterStatus
     ...status,
     members: members.map((member) => {
       const reply = replies.find(({ nodeId }) => nodeId === member.nodeId)
-      return reply === undefined ? member : { ...member, version: reply.version || UNREPORTED_VERSION }
+      return reply === undefined ? member : { ...member, version: reply.version }
     }),
   }
 }

@@ -25,9 +25,7 @@ import type { NodeCalls, Topic } from './node-calls.ts'
 interface CopiesRequest {
   readonly from: number
   readonly to: number
-  /**
-   * Asks to include `stoppedBy` in each copy. Earlier releases ask for more partitions per call, and do not set this.
-   */
+  /** Asks a node of 1.5.0 to include `stoppedBy` in each copy. Later releases always include it. */
   readonly withStops?: boolean
 }
 
@@ -115,10 +113,8 @@ export class CopyPositions {
           if (reply.incarnation === incarnation) for (const end of reply.copies) ends.set(end.partition, end)
         }
         surveyed.set(nodeId, { incarnation, ends })
-      } catch (error) {
-        // A node of an earlier release does not know the call. It is not missing, because it can only start over with
-        // the copies that it has announced.
-        if (toCacheError(error).code !== 'UNSUPPORTED') missing.push(nodeId)
+      } catch {
+        missing.push(nodeId)
       }
     }
     await Promise.all(nodes.filter(({ state }) => isUp(state)).map(ask))

@@ -12,7 +12,6 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
-import { toCacheError } from '../kernel/errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/scheduler.ts'
 import * as is from '../kernel/shapes.ts'
 import { wantedPlacement } from '../topology/placement/placement.ts'
@@ -119,12 +118,12 @@ export class Handovers {
     }
   }
 
-  /** Resolves with the incarnations that the node reaches, or with undefined if its release does not tell. */
+  /** Resolves with the incarnations that the node reaches, or with undefined if this node makes no calls. */
   async #reachedBy(node: NodeIndex): Promise<readonly unknown[] | undefined> {
     const nodeId = this.#ports.topology().nodes[node]?.nodeId ?? ''
     return this.#ports.calls?.call(nodeId, LINKS_TOPIC, {}, { timeoutMs: LINKS_TIMEOUT_MS }).then(
       (reply) => reply.reached,
-      (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? undefined : []),
+      () => [],
     )
   }
 }

@@ -16,7 +16,7 @@ export interface CallOptions {
 }
 
 /**
- * A kind of call. Its shapes must accept what every earlier release sends, so a field that is added later is optional.
+ * A kind of call. Its shapes must accept what the previous release sends, so a field that is added later is optional.
  * An enumeration is checked as text, because a later release may add values.
  */
 export interface Topic<Request, Reply> {

@@ -16,10 +16,10 @@ import type { NodeCalls, Topic } from './node-calls.ts'
  * The call by which a process announces that it is stopping. Its field `heirs` lists the handoff targets. The answer
  * says whether the called process is stopping too.
  */
-export const STOPPING_TOPIC: Topic<StopNotice, { isStopping: boolean; incarnation?: string }> = {
+export const STOPPING_TOPIC: Topic<StopNotice, { isStopping: boolean; incarnation: string }> = {
   name: 'snapshots.stopping',
   request: { nodeId: is.optional(is.text), incarnation: is.optional(is.text), heirs: is.optional(is.pairs) },
-  reply: { isStopping: is.flag, incarnation: is.optional(is.text) },
+  reply: { isStopping: is.flag, incarnation: is.text },
 }
 /** The call by which a node announces that it is still loading its snapshots. */
 export const LOADING_TOPIC: Topic<object, object> = { name: 'snapshots.loading', request: {}, reply: {} }
@@ -56,7 +56,7 @@ export class NodePhases {
   constructor(self: ProcessName, ports: NodePhasesPorts) {
     this.#ports = ports
     ports.calls.serve(STOPPING_TOPIC, async ({ nodeId, incarnation, heirs = [] }) => {
-      // A node of an earlier release does not name itself. It only asks whether this node is stopping.
+      // A caller that does not name itself only asks whether this node is running (node/snapshots/start-limit.ts).
       if (nodeId !== undefined && incarnation !== undefined) this.#noteStopping(nodeId, incarnation, heirs)
       return { isStopping: this.isStopping(self), incarnation: self.incarnation }
     })

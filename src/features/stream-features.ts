@@ -109,13 +109,7 @@ export class StreamFeatures implements StreamPorts {
       this.copies?.feed.onAcknowledgement(new ByteReader(body, 1).varint())
     else if (body[0] !== FrameType.used)
       throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)
-    else
-      this.copies?.onHitReport(
-        this.#ports.calls,
-        new ByteReader(body, 1),
-        this.#name,
-        this.#connection.version,
-      )
+    else this.copies?.onHitReport(this.#ports.calls, new ByteReader(body, 1), this.#name)
   }
 
   cancel(requestId: number): void {

@@ -20,7 +20,7 @@ import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
 import { ConnectLimit, type SlowAddresses } from '../kernel/timing/connect-limit.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 import { FrameType, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../wire/frames.ts'
-import { decodeError } from '../wire/handshake.ts'
+import { checkChosenVersion, decodeError } from '../wire/handshake.ts'
 import { decodePeerWelcome, encodePeerHello, type PeerWelcome } from '../wire/peers/peer-frames.ts'
 import type { Dialer, FrameStream, Lane } from '../wire/transport.ts'
 import type { OpeningProof, PeerAccess } from './peer-access.ts'
@@ -313,6 +313,7 @@ export class PeerStream {
       const what = `${address} is node ${peer.nodeId}, not ${nodeId}`
       throw new CacheError('CONFIGURATION', `${what}: correct the addresses in cluster.yaml`)
     }
+    checkChosenVersion(peer.version, peer.nodeId)
     this.#handler.check?.(peer)
     timer.cancel()
     const sinceMs = this.#ports.clock.monotonicMs()

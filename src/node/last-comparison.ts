@@ -4,9 +4,9 @@
  * partitions compared before it stops (R153).
  *
  * The stopping node calls the primary of each of its partitions, which may be the node itself. A primary answers once
- * the replicas agree, or the outvoted replicas have left their in-sync sets. A primary that does not answer, or runs an
- * earlier release, does not prevent the stop. A lagging follower cannot vote, so the comparison is repeated until the
- * follower has caught up or the call times out.
+ * the replicas agree, or the outvoted replicas have left their in-sync sets. A primary that does not answer does
+ * not prevent the stop. A lagging follower cannot vote, so the comparison is repeated until the follower has caught up
+ * or the call times out.
  */
 
 import * as is from '../kernel/shapes.ts'

@@ -3,8 +3,8 @@
  * (R79). A stopping node spares them that wait. It has its clients drop its partitions, and tells the other nodes for
  * which partitions all clients have confirmed that.
  *
- * The recall only saves time. If a client does not confirm, or a node misses the call or runs an earlier release, the
- * new primary waits as it does after a crash.
+ * The recall only saves time. If a client does not confirm, or a node misses the call, the new primary waits as
+ * it does after a crash.
  */
 
 import type { FullDataPlane } from '../features/features.ts'

@@ -14,14 +14,7 @@ import type { Timer } from '../kernel/scheduler.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
 import type { Identity } from '../security/identity.ts'
-import {
-  beginFrame,
-  FrameType,
-  finishFrame,
-  MEDIUM_VALUE_BYTES_MAX,
-  MEDIUM_VALUES_VERSION,
-  REFUSING_VERSION,
-} from '../wire/frames.ts'
+import { beginFrame, FrameType, finishFrame, MEDIUM_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import {
   decodeHello,
   decodeToken,
@@ -282,16 +275,13 @@ export class ClientSession implements FrameHandler {
     this.#ports.admitted(this, hello)
     this.#handshakeTimer?.cancel()
     const version = negotiate(hello.versionMin, hello.versionMax)
-    const carriesMediumValues = hello.lane === 'operations' && version >= MEDIUM_VALUES_VERSION
-    const mediumBytesMax = carriesMediumValues
-      ? (options.mediumBytesMax ?? MEDIUM_VALUE_BYTES_MAX)
-      : undefined
+    const mediumBytesMax =
+      hello.lane === 'operations' ? (options.mediumBytesMax ?? MEDIUM_VALUE_BYTES_MAX) : undefined
     this.#runner = new RequestRunner(
       {
         stream: this.#stream,
         share: this.#share,
         hello,
-        version,
         mediumBytesMax,
         address: this.#remote.address,
         host: this.host,
@@ -302,9 +292,9 @@ export class ClientSession implements FrameHandler {
     )
     this.#state = 'open'
     this.#stream.limitBy?.(this.#share)
-    if (hello.lane === 'operations' && version >= REFUSING_VERSION) this.#isRefusing = this.#refusesCalls()
-    if (hello.lane === 'bulk' || carriesMediumValues) this.#stream.widen?.(hello.lane)
-    this.#topologyPush.onWelcome(version, plane?.topology)
+    if (hello.lane === 'operations') this.#isRefusing = this.#refusesCalls()
+    this.#stream.widen?.(hello.lane)
+    this.#topologyPush.onWelcome(plane?.topology)
     this.#stream.send(
       encodeWelcome({
         version,

@@ -27,7 +27,6 @@ import { RecordEncoder } from '../topology/record-encoder.ts'
 import { NO_SECURITY } from '../topology/security-record.ts'
 import type { NodeIndex, Topology } from '../topology/topology.ts'
 import { beginFrame, FrameType, finishFrame } from '../wire/frames.ts'
-import { AssumedWatermarks } from './assumed-watermarks.ts'
 import { Dispatcher } from './dispatcher.ts'
 import type { PlanePorts } from './feature-ports.ts'
 import { Maintenance } from './maintenance.ts'
@@ -63,7 +62,6 @@ export class DataPlane<Features extends PlanePorts = PlanePorts> {
   readonly engine: Engine
   readonly replicator: Replicator
   readonly dispatcher: Dispatcher
-  readonly assumedWatermarks: AssumedWatermarks
   readonly scans: ScanRequests
   /** The access rules of the cluster. */
   readonly access: AccessTable = new AccessTable()
@@ -131,7 +129,8 @@ export class DataPlane<Features extends PlanePorts = PlanePorts> {
         timeoutMaxMs: options.timeoutMaxMs,
       },
     )
-    this.assumedWatermarks = new AssumedWatermarks(clock, ports.calls)
+    // A node of 1.5.0 makes this call before it assumes a session's watermark, and refuses the write if the call is unknown.
+    ports.calls?.serve({ name: 'assumed-watermarks', request: {}, reply: {} }, async () => ({}))
     this.uploadRoom = new UploadBudget(
       Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8),
       memory,

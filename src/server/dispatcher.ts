@@ -362,7 +362,7 @@ export class Dispatcher {
       w.varint(bytes)
       return status
     }
-    if (op.opcode === Opcode.getEntry) writeEntryHead(engine, entry, w, op.clientVersion, op.isStaleByTag)
+    if (op.opcode === Opcode.getEntry) writeEntryHead(engine, entry, w, op.isStaleByTag)
     else w.uint8(engine.codec(entry))
     w.varint(bytes)
     if (value === undefined) engine.copyValue(entry, w)

@@ -61,7 +61,6 @@ export interface EstablishedStream {
   readonly stream: FrameStream
   readonly share: ConnectionShare
   readonly hello: Hello
-  readonly version: number
   /**
    * The largest value that travels on this stream instead of a bulk stream. Undefined if the stream carries only inline
    * values.
@@ -148,7 +147,6 @@ export class RequestRunner implements SessionHandlers, Holder {
     this.#access = access
     this.#slice = new StreamSlice(work, 'batches', () => this.runQueue())
     this.#requests = new RequestQueue(options.operationsMax)
-    this.#requests.op.clientVersion = connection.version
     this.#responses = new ResponseWriter(stream, sends, () => this.features.flush())
     this.features = ports.openFeatures(connection, this.#responses)
     this.calls = this.features.calls

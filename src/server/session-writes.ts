@@ -124,7 +124,7 @@ export class SessionWrites {
    * Limits the number of other sessions that a stream uses, so that one client cannot fill the shared session table.
    *
    * A client sends a session's watermark only to that session's own node. If that node has failed after the others
-   * dropped the idle session, no watermark arrives, so one is assumed.
+   * dropped the idle session, no watermark arrives, so one is assumed (`watermarkAround` in operation-table.ts).
    */
   #admitForeignSession(plane: DataPlane, session: string, counter: number): void {
     if (!this.#foreignSessions.has(session) && this.#foreignSessions.size >= FOREIGN_SESSIONS_MAX) {
@@ -139,8 +139,7 @@ export class SessionWrites {
     const outcomes = operations.open(sessionIdHalf(session, 0), sessionIdHalf(session, 1), this.#host)
     if (outcomes?.watermark !== 0) return
     const watermark = outcomes.watermarkAround(counter)
-    if (watermark > 0 && plane.assumedWatermarks.areAllowed(plane.topology))
-      this.#announceWatermark(plane, outcomes, watermark, nowMs)
+    if (watermark > 0) this.#announceWatermark(plane, outcomes, watermark, nowMs)
   }
 }
 

@@ -9,7 +9,6 @@
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { Topology } from '../topology/topology.ts'
-import { TOPOLOGY_CHANGE_VERSION } from '../wire/frames.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import type { DataPlane } from './data-plane.ts'
 
@@ -25,7 +24,6 @@ export class TopologyPush {
   readonly #stream: FrameStream
   readonly #ports: TopologyPushPorts
   #lastPushMs = Number.NEGATIVE_INFINITY
-  #supportsChangeFrames = false
   /** The topology that the client received last. */
   #lastSentTopology: Topology | undefined
   /** Set while a newer topology waits for the end of the pause. */
@@ -36,9 +34,8 @@ export class TopologyPush {
     this.#ports = ports
   }
 
-  /** Records the client's protocol version and the topology that it received with WELCOME. */
-  onWelcome(protocolVersion: number, topology: Topology | undefined): void {
-    this.#supportsChangeFrames = protocolVersion >= TOPOLOGY_CHANGE_VERSION
+  /** Records the topology that the client received with WELCOME. */
+  onWelcome(topology: Topology | undefined): void {
     this.#lastSentTopology = topology
   }
 
@@ -66,7 +63,7 @@ export class TopologyPush {
   }
 
   #send(plane: DataPlane): void {
-    const baseTopology = this.#supportsChangeFrames ? this.#lastSentTopology : undefined
+    const baseTopology = this.#lastSentTopology
     const frame = baseTopology === undefined ? plane.topologyFrame : plane.frameSince(baseTopology)
     if (frame === undefined) return
     this.#lastSentTopology = plane.topology

@@ -8,7 +8,6 @@
 
 import type { Cache } from '../client/cache.ts'
 import { CacheClient } from '../client/cache-client.ts'
-import type { Link } from '../client/calls/pending.ts'
 import { checkSignal } from '../client/calls/signals.ts'
 import { KEY_BUFFER_BYTES, writeStoredKey } from '../client/calls/target.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
@@ -17,14 +16,7 @@ import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { checkType, refuseUnknown, shown } from '../kernel/option-checks.ts'
 import type { SiteMember } from '../topology/sites.ts'
 import { Opcode } from '../wire/operations.ts'
-import {
-  COPY_ANSWER,
-  COPY_REQUEST,
-  type CopyAnswer,
-  encode,
-  RECEIVERS_VERSION,
-  readAnswer,
-} from '../wire/site-requests.ts'
+import { COPY_ANSWER, COPY_REQUEST, type CopyAnswer, encode, readAnswer } from '../wire/site-requests.ts'
 import type { Bus, SiteClients } from './bus.ts'
 import { missingSynchronizer } from './election.ts'
 import { clientOf, type Membership, REMOTE_CALL_OPTIONS, SiteClient } from './site-client.ts'
@@ -116,11 +108,7 @@ export class Copies {
     sites: readonly number[],
     options: CallOptions,
   ): Promise<CopyAnswer> {
-    const request = (_topology: unknown, _partition: number, { protocolVersion }: Link): Uint8Array => {
-      if (sites.length > 0 && protocolVersion < RECEIVERS_VERSION)
-        throw new CacheError('UNSUPPORTED', 'the nodes of this site can only send to all sites: upgrade them')
-      return encode(COPY_REQUEST, { key, mayBeLarge, sites })
-    }
+    const request = (): Uint8Array => encode(COPY_REQUEST, { key, mayBeLarge, sites })
     const operation = { opcode: Opcode.copy, at: key.toString(), request, answer: readAnswer(COPY_ANSWER) }
     return this.#client
       .ask(operation, { ...options, timeout: DELIVERY_MS })

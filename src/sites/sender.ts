@@ -10,7 +10,6 @@
  *   will therefore reach that position too.
  */
 
-import type { Link } from '../client/calls/pending.ts'
 import { readRawEntry } from '../client/operations/reads.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import type { Backoff } from '../kernel/timing/backoff.ts'
@@ -37,7 +36,6 @@ import {
   type FeedPart,
   type FeedPlace,
   type FeedReceiver,
-  RECEIVERS_VERSION,
   readAnswer,
   type SiteConflict,
 } from '../wire/site-requests.ts'
@@ -200,14 +198,8 @@ export class Sender {
       )
       return [{ site: id, waitedMs: outbox.waitedMs, ahead }]
     })
-    const request = (_topology: unknown, _partition: number, { protocolVersion }: Link): Uint8Array =>
-      encode(FEED_REQUEST, {
-        site,
-        waitMs: WAIT_MS,
-        tagsSeen,
-        places,
-        receivers: protocolVersion >= RECEIVERS_VERSION ? receivers : [],
-      })
+    const request = (): Uint8Array =>
+      encode(FEED_REQUEST, { site, waitMs: WAIT_MS, tagsSeen, places, receivers })
     const at = group[0]?.place.stream ?? 0
     return this.#client.ask(
       { opcode: Opcode.feed, at, request, answer: readAnswer(FEED_ANSWER) },

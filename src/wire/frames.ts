@@ -16,14 +16,6 @@ import type { FrameStream } from './transport.ts'
  */
 export const PROTOCOL_VERSION_MIN: number = 13
 export const PROTOCOL_VERSION_MAX: number = 14
-/** From this version on, clients understand TOPOLOGY_CHANGE. */
-export const TOPOLOGY_CHANGE_VERSION: number = 3
-/** From this protocol version on, a node notifies its clients when it starts and stops refusing calls. */
-export const REFUSING_VERSION: number = 9
-/** From this protocol version on, a node relays connections to other nodes, and accepts relayed ones. */
-export const RELAY_VERSION: number = 11
-/** From this protocol version on, nodes accept REFUSED. */
-export const REFUSED_VERSION: number = 12
 
 /** Bytes before a frame's body: protobuf's tag and padded length. */
 export const FRAME_HEADROOM: number = 6
@@ -50,11 +42,6 @@ export const INLINE_VALUE_BYTES_MAX: number = 64 * 1024
  */
 export const MEDIUM_VALUE_BYTES_MAX: number = 1024 * 1024
 /**
- * From this protocol version on, values of up to MEDIUM_VALUE_BYTES_MAX travel on the client's main stream instead of a
- * bulk stream.
- */
-export const MEDIUM_VALUES_VERSION: number = 8
-/**
  * The maximum total bytes of medium-sized values in flight on one stream, which these values share with small
  * operations.
  */
@@ -76,9 +63,9 @@ export const FrameType = {
   uploadDrop: 0x05,
   used: 0x06,
   noticesAck: 0x07,
-  /** Replaces the client's token. Available from protocol version 5 on. */
+  /** Replaces the client's token. */
   token: 0x08,
-  /** LOCATE, RELAY and the frames of tunnels are available from protocol version 11 on (tunnel.ts). */
+  /** LOCATE, RELAY and the frames of tunnels are described in tunnel.ts. */
   locate: 0x09,
   relay: 0x0a,
   /** The Redis commands that a proxy keeps refusing. */
@@ -136,9 +123,9 @@ export const FrameType = {
   topology: 0x84,
   goAway: 0x85,
   topologyChange: 0x86,
-  /** Delivers published messages to a subscriber. Available from protocol version 4 on. */
+  /** Delivers published messages to a subscriber. */
   message: 0x87,
-  /** Announces whether the node currently refuses calls. Available from protocol version 9 on. */
+  /** Announces whether the node currently refuses calls. */
   refusing: 0x88,
   located: 0x89,
   tunnelOpen: 0x8a,

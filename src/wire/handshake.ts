@@ -49,7 +49,7 @@ export interface Hello {
   readonly timeoutMs: number
   /**
    * An id of 16 hex digits that the client sends to all nodes, so that operators can recognize the same client on
-   * different nodes. Clients of earlier releases send no id.
+   * different nodes. The id is optional.
    */
   readonly clientId?: string
 }
@@ -69,12 +69,11 @@ export interface Welcome {
   readonly topology: Uint8Array
   /**
    * The size of the largest value that may use this stream instead of a bulk stream. It is sent only on the
-   * `operations` lane, from protocol version 8 on.
+   * `operations` lane.
    */
   readonly mediumBytesMax?: number | undefined
   /**
-   * Whether the node currently refuses calls, as in a REFUSING frame. It is sent only on the `operations` lane, from
-   * protocol version 9 on.
+   * Whether the node currently refuses calls, as in a REFUSING frame. It is sent only on the `operations` lane.
    */
   readonly isRefusing?: boolean
 }
@@ -151,6 +150,19 @@ export function negotiate(versionMin: number, versionMax: number): number {
     )
   }
   return version
+}
+
+/**
+ * Checks the protocol version that a node has chosen in its WELCOME or PEER_WELCOME.
+ * @throws CacheError VERSION_MISMATCH if this release does not speak it
+ */
+export function checkChosenVersion(version: number, nodeId: string): void {
+  if (version >= PROTOCOL_VERSION_MIN && version <= PROTOCOL_VERSION_MAX) return
+  const remedy = version < PROTOCOL_VERSION_MIN ? 'that node to ringcache 1.5.0 or later' : 'this side'
+  throw new CacheError(
+    'VERSION_MISMATCH',
+    `node ${nodeId} speaks protocol version ${version}, this side ${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION_MAX}: upgrade ${remedy}`,
+  )
 }
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {

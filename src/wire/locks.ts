@@ -62,9 +62,6 @@ export interface ClientName {
   readonly address: string
 }
 
-/** From this protocol version on, the answer to LOCKS ends with the names of the lock holders. */
-export const HOLDER_NAMES_VERSION: number = 7
-
 export function writeClientName(w: ByteWriter, { name, address }: ClientName): void {
   w.text(name)
   w.text(address)
@@ -80,7 +77,7 @@ export interface ListedLock {
   readonly key: string
   readonly token: LockToken
   readonly holder: Attempt
-  /** The name and address of the holder. The field is absent if the node runs an earlier release. */
+  /** The name and address of the holder. The answer has them after all locks. */
   readonly holderName?: ClientName
   /** The time until the lock expires, unless it is extended. */
   readonly leftMs: number

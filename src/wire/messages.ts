@@ -14,12 +14,6 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 /** Largest message, in encoded bytes. */
 export const MESSAGE_BYTES_MAX: number = 4 * 1024 * 1024
 
-/**
- * The first protocol version with signals, and with messages above INLINE_VALUE_BYTES_MAX. From it on, a node also sends
- * GO_AWAY only after the result of every PUBLISH that it has carried out.
- */
-export const SIGNALS_VERSION = 12
-
 /** A *signal* is encoded as a message without a channel, and has one of these numbers in the place of the codec. */
 export const Signal = {
   /** The value belongs in front of the value of the stream's next message. */
@@ -45,12 +39,6 @@ export function encodeSignal(
   w.uint32(epoch)
   return w.take()
 }
-
-/**
- * The first protocol version that can count the subscribers of a channel. Each subscription has a weight, which is the
- * number of subscribers that share it.
- */
-export const WEIGHTS_VERSION = 10
 
 /** A message as a client receives it. Channel and value are offsets into the frame. */
 export interface ReceivedMessage {

@@ -1,6 +1,6 @@
 /**
- * Encodes the near-cache hits that a client reports at the end of a USED frame: the totals per region (from protocol
- * version 9 on) and the most often read keys (from version 7 on).
+ * Encodes the near-cache hits that a client reports at the end of a USED frame: the totals per region and the most
+ * often read keys.
  *
  * ```
  * USED := type(0x06) record:varint* [0 totals (region:varint key:blob hits:varint)*]
@@ -11,8 +11,6 @@
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 
-const NEAR_HITS_VERSION = 7
-const TOTALS_VERSION = 9
 /** The maximum number of regions in one report of near-cache hits. */
 const REGIONS_MAX = 256
 /** The maximum number of keys in one report of near-cache hits. */
@@ -44,19 +42,15 @@ export interface NearHits {
   readonly keys: readonly KeyHits[]
 }
 
-/**
- * Appends the near-cache hits to a USED frame, omitting the parts that a node with this protocol version cannot read.
- */
-export function writeNearHits(w: ByteWriter, { regions, keys }: NearHits, version: number): void {
-  if (keys.length === 0 || version < NEAR_HITS_VERSION) return
+/** Appends the near-cache hits to a USED frame. */
+export function writeNearHits(w: ByteWriter, { regions, keys }: NearHits): void {
+  if (keys.length === 0) return
   w.varint(HITS_FOLLOW)
-  if (version >= TOTALS_VERSION) {
-    w.varint(Math.min(regions.length, REGIONS_MAX))
-    for (const { regionId, hits, absent } of regions.slice(0, REGIONS_MAX)) {
-      w.varint(regionId)
-      w.varint(hits)
-      w.varint(absent)
-    }
+  w.varint(Math.min(regions.length, REGIONS_MAX))
+  for (const { regionId, hits, absent } of regions.slice(0, REGIONS_MAX)) {
+    w.varint(regionId)
+    w.varint(hits)
+    w.varint(absent)
   }
   for (const { regionId, key, hits } of keys) {
     w.varint(regionId)
@@ -70,8 +64,8 @@ export function writeNearHits(w: ByteWriter, { regions, keys }: NearHits, versio
  * @param r positioned after HITS_FOLLOW
  * @throws CacheError PROTOCOL_ERROR
  */
-export function readNearHits(r: ByteReader, version: number): NearHits {
-  const length = version >= TOTALS_VERSION ? r.varint() : 0
+export function readNearHits(r: ByteReader): NearHits {
+  const length = r.varint()
   if (length > REGIONS_MAX) throw new CacheError('PROTOCOL_ERROR', `near hits of ${length} regions`)
   const regions = Array.from({ length }, () => ({
     regionId: r.varint(),

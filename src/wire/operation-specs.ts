@@ -51,8 +51,6 @@ type ResultShape = 'none' | 'version' | 'float' | 'count' | 'grant' | 'bytes' | 
 
 export interface OperationSpec {
   readonly kind: OperationKind
-  /** The first protocol version that has the operation. */
-  readonly since: number
   readonly subject: Subject
   /** The permissions that the caller needs. Any operation that returns stored data needs `read`. */
   readonly needs: readonly ('read' | 'write' | 'delete' | 'monitor')[]
@@ -90,7 +88,6 @@ export interface OperationSpec {
 function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
   return {
     kind,
-    since: 1,
     subject: 'key',
     needs: ['read'],
     result: 'none',
@@ -113,17 +110,17 @@ const WRITE = { needs: ['write'], statistic: 'sets' } as const
 const SET = { ...WRITE, result: 'version', creates: true, isConditional: true, setsTags: true } as const
 const UPDATE = { needs: ['read', 'write'], statistic: 'sets', creates: true } as const
 const DELETE = { needs: ['delete'], statistic: 'deletes', isConditional: true } as const
-const ANSWER = { since: 4, result: 'answer' } as const
+const ANSWER = { result: 'answer' } as const
 const SEARCH = { subject: 'some-keys', result: 'bytes', isSlow: true } as const
-const CHANNEL = { since: 4, subject: 'channel', isSlow: true } as const
+const CHANNEL = { subject: 'channel', isSlow: true } as const
 const ALLOWED = { withStore: 'allowed' } as const
-const FILL = { ...SET, since: 2, withStore: 'with-lease' } as const
-const REWRITE = { ...UPDATE, ...ALLOWED, since: 6, isConditional: true } as const
-const STORE = { ...SET, ...ALLOWED, since: 7, result: 'grant', setsTags: false } as const
-const SETTLE = { ...ALLOWED, since: 7, needs: ['read', 'write'], result: 'version' } as const
-const SITES = { since: 7, subject: 'region', result: 'bytes', isSlow: true } as const
+const FILL = { ...SET, withStore: 'with-lease' } as const
+const REWRITE = { ...UPDATE, ...ALLOWED, isConditional: true } as const
+const STORE = { ...SET, ...ALLOWED, result: 'grant', setsTags: false } as const
+const SETTLE = { ...ALLOWED, needs: ['read', 'write'], result: 'version' } as const
+const SITES = { subject: 'region', result: 'bytes', isSlow: true } as const
 const IMPORT = { ...SITES, needs: ['write', 'delete'] } as const
-const LOCK = { since: 4, needs: ['write'], isSlow: true } as const
+const LOCK = { needs: ['write'], isSlow: true } as const
 
 const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   get: row('read', READ),
@@ -132,8 +129,8 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   ttl: row('read', READ),
   // FETCH also needs the `write` permission, because its caller may get the exclusive lease to load the entry. Other
   // clients must then wait for that caller.
-  fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'], needsEntry: false }),
-  lease: row('lease', { since: 2, needs: ['write'] }),
+  fetch: row('fetch', { ...READ, needs: ['read', 'write'], needsEntry: false }),
+  lease: row('lease', { needs: ['write'] }),
   set: row('write', { ...SET, ...LENT }),
   setUploaded: row('uploaded-write', SET),
   fill: row('write', { ...FILL, ...LENT }),
@@ -151,19 +148,19 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   atomic: row('write', { ...UPDATE, subject: 'members', needs: [], result: 'bytes', isSlow: true }),
   clear: row('write', { ...ALLOWED, subject: 'prefix', needs: ['delete'], result: 'count', isSlow: true }),
   // INVALIDATE needs its permission on the whole region, because any entry may carry the tag.
-  invalidate: row('write', { ...ALLOWED, since: 2, subject: 'region', needs: ['delete'], isSlow: true }),
+  invalidate: row('write', { ...ALLOWED, subject: 'region', needs: ['delete'], isSlow: true }),
   // INVALIDATE_TAGS checks the permission for each tagged entry that it finds. A tag is refused if the caller may not
   // delete all entries with that tag.
-  invalidateTags: row('search', { ...SEARCH, ...LENT, since: 7, needs: ['delete'] }),
-  findPattern: row('search', { ...SEARCH, since: 7 }),
-  findPrefix: row('search', { ...SEARCH, since: 7, subject: 'prefix', needs: ['delete'] }),
+  invalidateTags: row('search', { ...SEARCH, ...LENT, needs: ['delete'] }),
+  findPattern: row('search', SEARCH),
+  findPrefix: row('search', { ...SEARCH, subject: 'prefix', needs: ['delete'] }),
   scan: row('scan', SEARCH),
   stats: row('stats', { subject: 'statistics', needs: ['monitor'], isSlow: true }),
   publish: row('publish', { ...CHANNEL, needs: ['write'], result: 'count' }),
   subscribe: row('subscribe', CHANNEL),
   unsubscribe: row('unsubscribe', { ...CHANNEL, subject: 'nothing', needs: [] }),
-  turn: row('turn', { ...LENT, since: 13, needs: ['read', 'write'], result: 'count' }),
-  watch: row('watch', { ...SEARCH, since: 4 }),
+  turn: row('turn', { ...LENT, needs: ['read', 'write'], result: 'count' }),
+  watch: row('watch', SEARCH),
   lock: row('lock', { ...LOCK, result: 'grant' }),
   unlock: row('lock', LOCK),
   extendLock: row('lock', LOCK),
@@ -171,12 +168,12 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   store: row('write', STORE),
   storeUploaded: row('uploaded-write', STORE),
   storeDeletion: row('write', { ...STORE, needs: ['delete'], statistic: 'deletes' }),
-  amend: row('write', { ...STORE, since: 8 }),
-  amendUploaded: row('uploaded-write', { ...STORE, since: 8 }),
+  amend: row('write', STORE),
+  amendUploaded: row('uploaded-write', STORE),
   settle: row('write', SETTLE),
-  settleRow: row('write', { ...SETTLE, since: 8 }),
-  pending: row('pending', { ...SEARCH, since: 7 }),
-  findPending: row('pending', { ...SEARCH, since: 7 }),
+  settleRow: row('write', SETTLE),
+  pending: row('pending', SEARCH),
+  findPending: row('pending', SEARCH),
   // FEED, which reads changes for other sites, also needs `write` and `delete`. Its caller can mark changes as
   // delivered, and could thereby keep them from ever reaching those sites.
   feed: row('sites', { ...SITES, needs: ['read', 'write', 'delete'] }),

@@ -136,8 +136,7 @@ export const Opcode = {
 export type Opcode = (typeof Opcode)[keyof typeof Opcode]
 
 /**
- * An operation prefix that asks the node to send its timings (`Status.timed`) after the result. Available from protocol
- * version 7 on.
+ * An operation prefix that asks the node to send its timings (`Status.timed`) after the result.
  */
 export const TIMED = 0x7e
 /**
@@ -145,7 +144,6 @@ export const TIMED = 0x7e
  * difference between the two request ids.
  */
 export const FOLLOWS = 0x7d
-export const FOLLOWS_VERSION = 9
 /**
  * An operation prefix that makes the node log the answer, even if the operation changes nothing. Later operations can
  * then name this operation in their FOLLOWS prefix.
@@ -162,15 +160,12 @@ export const BEFORE = 0x7b
  * answer, so that the node can return a value that another client has loaded in the meantime.
  */
 export const TICKET = 0x7a
-/** The protocol version that introduced the prefixes RECORD, BEFORE and TICKET, and the related fields of results. */
-export const RECORD_VERSION = 10
 
 /**
  * An operation prefix that marks a conditional FILL or DELETE as the write of an `update`. It carries the token of the
  * client's turn or 0, and says what the entry keeps.
  */
 export const UPDATE = 0x79
-export const UPDATE_VERSION = 13
 /** What the new value of an update takes over from the entry. Its write stamp dates it for invalidations of tags. */
 export const Keeps = { expiry: 1, grace: 2, stamp: 4 } as const
 
@@ -254,47 +249,43 @@ export const Flag = {
   /** The two bits that hold the `ConditionCode` of a set, delete, getAndDelete, getAndTouch or count. */
   condition: 0x30,
   /**
-   * The operation includes tags. A set stores them, and a read checks them for invalidations (from protocol version 2
-   * on).
+   * The operation includes tags. A set stores them, and a read checks them for invalidations.
    */
   tags: 0x40,
   /**
-   * Makes a delete keep the entry as stale for its grace period (protocol version 2). Makes a scan also list stale
-   * entries and keys that are being loaded (version 6).
+   * Makes a delete keep the entry as stale for its grace period. Makes a scan also list stale
+   * entries and keys that are being loaded.
    */
   stale: 0x40,
-  /** Makes a CLEAR skip the local site, and clear the region only in the other sites (protocol version 7). */
+  /** Makes a CLEAR skip the local site, and clear the region only in the other sites. */
   elsewhere: 0x40,
   /** The write is being resent in a different session, and includes the id of its original session. */
   session: 0x80,
   /**
-   * Set on a get, getEntry or fetch if the client caches the answer and wants to be notified when it changes (protocol
-   * version 4).
+   * Set on a get, getEntry or fetch if the client caches the answer and wants to be notified when it changes.
    */
   track: 0x02,
   /** Together with `track`, asks the node to include the new value in a change notification. */
   update: 0x80,
   /**
-   * On a read without `track`, asks for change notifications only if the key is read often. Nodes before protocol
-   * version 7 ignore this bit.
+   * On a read without `track`, asks for change notifications only if the key is read often.
    */
   trackIfHot: 0x80,
   /** The three bits that hold the `ReadCode` of a read. */
   read: 0x1c,
   /** Allows a read to return a stale entry, or to be answered by a node that has lost contact with the cluster. */
   allowStale: 0x20,
-  /** Set when a load lease is released because the loader found no value (protocol version 10). */
+  /** Set when a load lease is released because the loader found no value. */
   foundNothing: 0x20,
-  /** Set when a load lease is released without a result that other processes may use (protocol version 12). */
+  /** Set when a load lease is released without a result that other processes may use. */
   loadFailed: 0x02,
   /**
-   * The subscribe operation includes a weight, which is the number of subscribers that it represents (protocol version
-   * 10).
+   * The subscribe operation includes a weight, which is the number of subscribers that it represents.
    */
   weight: 0x40,
-  /** Makes a publish skip the subscriptions to patterns (protocol version 10). */
+  /** Makes a publish skip the subscriptions to patterns. */
   withoutPatterns: 0x40,
-  /** The one message of a publish was uploaded before (protocol version 12, like the following). */
+  /** The one message of a publish was uploaded before. */
   uploadedMessage: 0x02,
   /** A subscription takes part in handovers, and gets their signals. */
   handover: 0x02,
@@ -302,7 +293,7 @@ export const Flag = {
   pieces: 0x04,
   /** An unsubscribe only says that the subscription is registered at the next primaries of some partitions. */
   moved: 0x02,
-  /** A watch ends with a limit for the size of its answer (protocol version 13). */
+  /** A watch ends with a limit for the size of its answer. */
   answerLimit: 0x40,
 } as const
 
@@ -323,8 +314,6 @@ export const FetchMode = {
 } as const
 /** The last byte of an AGAIN. With `alone`, the client may load without the lease (R54). */
 export const AgainKind = { atOnce: 0, waited: 1, alone: 2 } as const
-/** The first protocol version with `AgainKind.alone`. */
-export const LOAD_ALONE_VERSION = 12
 /** Whether the name in a subscription is an exact channel name or a pattern. */
 export const NameKind = { channel: 0, pattern: 1 } as const
 /** The wire codes of the rate-limiting algorithms (docs/guide/locks-messages-rate-limits.md). */
@@ -339,7 +328,7 @@ export const ReadCode = {
   nearest: 3,
   majority: 4,
   linearizable: 5,
-  /** Works like `majority`, but reads the key's pending database write instead of its entry (protocol version 7). */
+  /** Works like `majority`, but reads the key's pending database write instead of its entry. */
   record: 6,
 } as const
 
@@ -366,7 +355,7 @@ export const Codec = {
    */
   encrypted: 6,
   /**
-   * Marks the absence of a value (protocol version 7). In a FILL with a lease token, this means that the loader found
+   * Marks the absence of a value. In a FILL with a lease token, this means that the loader found
    * nothing. In a pending database write, it means that the row is to be deleted.
    */
   none: 7,
@@ -375,22 +364,11 @@ export const Codec = {
 } as const
 
 /**
- * A flag for version conditions, which a client sets by adding this number to the expected epoch (protocol version 4).
+ * A flag for version conditions, which a client sets by adding this number to the expected epoch.
  * No real epoch is this high. With the flag, the node compares the version at which the value was written, and so
  * ignores later changes of the expiry.
  */
 export const VALUE_VERSION_OFFSET = 0x1_0000_0000
-/**
- * The first protocol version in which clients distinguish the version at which a value was written from the entry's
- * latest version, which also rises when only the expiry changes.
- */
-export const VALUES_VERSION = 4
-/** The first protocol version in which clients understand roles in the tag list of an entry. */
-export const ROLES_VERSION = 5
-/** The first protocol version in which clients support regions that write to a database. */
-export const STORES_VERSION = 7
-/** The first protocol version in which clients support replication between sites. */
-export const SITES_VERSION = 7
 
 /** Longest time to live, in milliseconds: 100 years. */
 export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
@@ -399,7 +377,6 @@ export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
  * entry, the new entry never expires.
  */
 export const TTL_KEPT: number = 2 ** 42
-export const TTL_KEPT_VERSION = 10
 /**
  * A special time to live for an entry that has used up a part of its own, such as one from a backup. The entry's own
  * time to live follows, or 0 if that is unknown, and then the time that is left.
@@ -425,8 +402,6 @@ export const TAG_BYTES_MAX: number = 256
  * does not use keep the values of earlier operations.
  */
 export class Operation {
-  /** The client's protocol version. The same for the whole stream. */
-  clientVersion = 0
   /** The caller's roles, which are checked against entries that are restricted to certain roles. */
   roles: RoleTags
   /**

@@ -3,7 +3,7 @@
  *
  * `REFUSED := type(0x0b) commands:text reason:text?`
  *
- * From protocol version 13 on, `reason` is the latest error of one of these commands.
+ * The optional `reason` is the latest error of one of these commands.
  */
 
 import type { ByteReader } from '../kernel/bytes.ts'
@@ -13,7 +13,6 @@ import { beginFrame, FrameType, finishFrame } from './frames.ts'
 const COMMANDS_MAX = 16
 const NAME = /^[a-z][a-z0-9._-]{0,31}$/
 
-export const REASON_VERSION = 13
 const REASON_LENGTH_MAX = 200
 
 export interface Refused {

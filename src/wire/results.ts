@@ -80,17 +80,15 @@ export const Status = {
   /**
    * The client must send the operation again.
    *
-   * A FETCH gets this status when it has finished waiting for another client's load. From protocol version 10 on, the
-   * payload is a varint that the client sends back in the prefix TICKET, and a byte that is 1 if the call really
-   * waited.
+   * A FETCH gets this status when it has finished waiting for another client's load. The payload is a varint
+   * that the client sends back in the prefix TICKET, and a byte that is 1 if the call really waited.
    *
    * A STORE gets this status, without a payload, while another write of the key is in progress.
    */
   again: 7,
   /**
    * A notice that the client may cache a result, because the node will report when that result changes. The notice
-   * precedes the result and has the same request id. The payload is a `Tracked`. This notice and the next four notices
-   * need protocol version 4.
+   * precedes the result and has the same request id. The payload is a `Tracked`.
    */
   tracked: 8,
   /**
@@ -112,18 +110,18 @@ export const Status = {
    */
   invalidated: 12,
   /**
-   * A notice with the timings of the preceding result, if its operation asked for them (protocol version 7).
+   * A notice with the timings of the preceding result, if its operation asked for them.
    * `writeTimes` defines the payload.
    */
   timed: 13,
   /**
    * The operation was not executed, because an earlier operation that must run first may not have run yet. The client
-   * must resend the refused operation. There is no payload (protocol version 9).
+   * must resend the refused operation. There is no payload.
    */
   early: 14,
   /**
    * A FETCH gets a value that another client has loaded, whether or not that value was stored. The payload is as for
-   * GET (protocol version 10).
+   * GET.
    */
   passed: 15,
   /**
@@ -204,8 +202,7 @@ const NO_TAGS: readonly string[] = []
 
 /**
  * A flag in an entry's tag count. If it is set, two varints follow the tags and give the version at which the value was
- * written. The node sets the flag if the entry's expiry has changed since that write, and the client supports protocol
- * version 4.
+ * written. The node sets the flag if the entry's expiry has changed since that write.
  */
 export const OLDER_VALUE = 0x80
 

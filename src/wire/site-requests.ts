@@ -42,11 +42,6 @@ import {
   type SiteChange,
 } from './site-changes.ts'
 
-/**
- * From this protocol version on, a FEED request has the field `receivers`, and a COPY request has the field `sites`.
- */
-export const RECEIVERS_VERSION = 8
-
 export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
   const w = new ByteWriter(256)
   layout.write(w, value)

@@ -50,7 +50,7 @@ export interface Locate extends Target {
  * - `self`: this node is the target. This answer is given only before HELLO.
  * - `reached`: the target has just answered this node, and has time for another connection.
  * - `silent`: the target did not answer in time, is busy, or is not a member.
- * - `unsupported`: the target's release accepts no relayed connections.
+ * - `unsupported`: the target accepts no relayed connections.
  */
 export type Reach = 'self' | 'reached' | 'silent' | 'unsupported'
 

@@ -14,8 +14,6 @@
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 
-/** The first protocol version in which a watch can limit the size of its answer. */
-export const ANSWER_LIMIT_VERSION = 13
 /** The memory of a decoded change besides its key and value. Each change counts this much more toward that limit. */
 export const CHANGE_OVERHEAD_BYTES = 1280
 

@@ -76,18 +76,13 @@ function isUnedited(wanted: Applied, earlier: Applied): boolean {
   return isDeepStrictEqual(parts(wanted), parts(earlier))
 }
 
-/** Records these versions, unless there are none. @returns the record, or undefined if the cluster cannot keep one yet */
+/** Records these versions, unless there are none. @returns the record */
 async function record(
   api: AdminApi,
   versions: readonly LiveSettings['rules'][],
 ): Promise<LiveSettings['recorded']> {
-  try {
-    const reply = await api.recordAppliedRules({ versions: versions.map((rules) => ({ rules })) })
-    return reply.versions.map(({ rules }) => rules)
-  } catch (error) {
-    if (toCacheError(error).code === 'UNSUPPORTED') return undefined
-    throw error
-  }
+  const reply = await api.recordAppliedRules({ versions: versions.map((rules) => ({ rules })) })
+  return reply.versions.map(({ rules }) => rules)
 }
 
 /**

@@ -37,12 +37,9 @@ export function cancelCommand(): Command {
 export async function mayBeOver(api: AdminApi): Promise<boolean> {
   try {
     const { progress, changeRunning } = await api.rebalance({ action: 'SHOW', includeDrained: false })
-    // Nodes of earlier releases omit `changeRunning`, so fall back to checking whether partition copies remain to be
-    // removed. A rebalance removes copies, whereas a repair does not. `progress.state` cannot tell the two apart.
-    const isRunning = changeRunning ?? progress.removalsLeft > 0
     // Return false if no data has ever moved. The node then refuses the cancellation anyway, so the user needs no
     // warning.
-    return !isRunning && progress.copiesTotal > 0
+    return changeRunning !== true && progress.copiesTotal > 0
   } catch (error) {
     // If the caller may not query the rebalance, assume that the rebalance may have finished, and continue. Querying
     // needs the permission `monitor`, but cancelling needs only `admin`.

@@ -94,13 +94,10 @@ async function safetyLines(admin: Admin, { safe, problem }: ClusterStatus): Prom
  * Summarizes the cluster's state from an application's point of view: which keys are served, and with how many copies.
  */
 function servedText(status: ClusterStatus): string {
-  const { partitions, partitionsFull, partitionsBlocked, copies, copiesWanted } = status
+  const { partitions, partitionsBlocked, copies = 0, copiesWanted = 0 } = status
   if (partitionsBlocked === partitions) return 'no keys are served'
   if (partitionsBlocked > 0)
     return `some keys are not served: those of ${partitionsBlocked} of ${partitions} partitions`
-  // Nodes of earlier releases do not report the number of copies.
-  if (copies === undefined || copiesWanted === undefined)
-    return `all keys are served${partitionsFull < partitions ? ', but copies are missing' : ''}`
   const share = `${copies} of ${copiesWanted} ${copiesWanted === 1 ? 'copy' : 'copies'}`
   const copiesInSync = status.members
     .filter((node) => ['active', 'drained', 'leaving'].includes(stateOf(node)))

@@ -181,8 +181,6 @@ async function probe({ address, process }: LocalNode, timeoutMs: number): Promis
   if (member === 'unreachable') return 'starting'
   if (member === 'not serving') return (await ask(MAJORITY)) === 'serving' ? 'joining' : 'waiting'
   const isReady = (await ask(READINESS)) === 'serving'
-  // Report `blocked` only for an explicit `not serving`. Nodes of earlier releases lack the INTACT health check, and
-  // must not count as blocked.
   if ((await ask(INTACT)) === 'not serving') return 'blocked'
   return isReady ? 'serving' : 'warming'
 }

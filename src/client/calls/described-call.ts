@@ -7,8 +7,6 @@
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { CacheError } from '../../kernel/errors.ts'
-import { PROTOCOL_VERSION_MAX } from '../../wire/frames.ts'
-import { specOf } from '../../wire/operation-specs.ts'
 import {
   Flag,
   type Opcode,
@@ -21,7 +19,6 @@ import { Status } from '../../wire/results.ts'
 import { type Deadline, OneCall } from './call.ts'
 import { OperationId } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { requireProtocolVersion } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -35,8 +32,6 @@ export interface CallDescription<T> {
   /** The key that errors name. */
   readonly key?: string
   readonly opcode: Opcode
-  /** The protocol version that the node needs. The default is the version that introduced the opcode. */
-  readonly versionMin?: number | undefined
   /** Whether the call fails with OUTCOME_UNKNOWN if an attempt got no answer. */
   readonly isWrite?: boolean
   /** Whether the request has an operation id, which it needs if it is not safe to repeat. */
@@ -53,9 +48,9 @@ export interface CallDescription<T> {
    * is `key` if `at` is a key, and otherwise `partition`.
    */
   readonly address?: 'key' | 'partition' | 'region' | 'none'
-  readonly flags?: number | ((target: Target, link: Link) => number)
+  readonly flags?: number | ((target: Target) => number)
   /** Returns the timeout to send instead of the one in the call's `Deadline`. */
-  timeoutMs?(link: Link): number
+  timeoutMs?(): number
   /** Writes the fields that follow the address and the operation id. */
   write?(w: ByteWriter, target: Target, link: Link): void
   /** The status besides `ok` that an answer may have. */
@@ -111,14 +106,11 @@ export class DescribedCall<T> extends OneCall<T> implements Call {
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const description = this.#description
     const { opcode, at, address = typeof at === 'string' ? 'key' : 'partition' } = description
-    // A node of this release knows every operation.
-    if (link.protocolVersion < PROTOCOL_VERSION_MAX)
-      requireProtocolVersion(description.versionMin ?? specOf(opcode).since, link)
     const flags =
-      typeof description.flags === 'function' ? description.flags(target, link) : (description.flags ?? 0)
+      typeof description.flags === 'function' ? description.flags(target) : (description.flags ?? 0)
     if (description.hasOperationId === true) this.#id ??= new OperationId(link.ids)
     const session = this.#id?.sessionFor(link.ids)
-    const timeoutMs = description.timeoutMs?.(link) ?? this.#timeoutMs
+    const timeoutMs = description.timeoutMs?.() ?? this.#timeoutMs
     writeOperationStart(w, opcode, session === undefined ? flags : flags | Flag.session, timeoutMs)
     if (address === 'key')
       writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)

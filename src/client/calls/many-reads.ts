@@ -171,9 +171,9 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     return this.#tags === undefined && this.#near === undefined
   }
 
-  encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const flags = this.#flags | (this.#nearReads?.[slot]?.trackingFlags(link, target.regionId) ?? 0)
-    encodeRead(w, Opcode.get, flags, this.#timeoutMs, target, this.#tags, link)
+  encode(slot: number, w: ByteWriter, target: Target): void {
+    const flags = this.#flags | (this.#nearReads?.[slot]?.trackingFlags(target.regionId) ?? 0)
+    encodeRead(w, Opcode.get, flags, this.#timeoutMs, target, this.#tags)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {

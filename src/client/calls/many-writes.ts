@@ -12,7 +12,6 @@ import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import { OperationId } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { requireProtocolVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export class ManyWritesItem {
@@ -95,7 +94,6 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
     const item = this.#item(slot)
-    requireProtocolVersion(item.mutation.version, link)
     item.id ??= new OperationId(link.ids)
     item.mutation.encode(w, this.#timeoutMs, target, item.id, -1, link)
   }

@@ -18,9 +18,7 @@ import {
   TTL_BEGUN,
   TTL_BEGUN_VERSION,
   TTL_KEPT,
-  TTL_KEPT_VERSION,
   VALUE_VERSION_OFFSET,
-  VALUES_VERSION,
   writeOperationId,
   writeOperationStart,
   writeTarget,
@@ -62,9 +60,7 @@ export class Mutation {
   replication: number
   /** The time to live, or −1 if none was given. */
   ttlMs = -1
-  /**
-   * Whether a SET leaves the entry's expiry unchanged. `ttlMs` is then a fallback for older nodes that cannot do that.
-   */
+  /** Whether a SET leaves the entry's expiry unchanged, in which case `ttlMs` is not sent. */
   keepsExpiry = false
   /** The entry's own time to live if `ttlMs` is only what is left of it (`OWN_TTL`), or else −1. */
   ownTtlMs = -1
@@ -119,11 +115,6 @@ export class Mutation {
     return specOf(this.opcode).creates ? [{ region, key, tags: [], isVersionless: true }] : []
   }
 
-  /** The protocol version that a node needs for this write. */
-  get version(): number {
-    return specOf(this.opcode).since
-  }
-
   setTtl(ttlMs: number): void {
     if (ttlMs < 0) return
     this.ttlMs = ttlMs
@@ -175,7 +166,7 @@ export class Mutation {
     writeOperationId(w, id?.counter ?? 0, session)
     if (flags & Flag.ttl) this.#writeTtl(w, link)
     if ((flags & Flag.condition) >> 4 === ConditionCode.version) {
-      w.varint(conditionEpochToSend(this.conditionEpoch, this.conditionCluster, target, link))
+      w.varint(conditionEpochToSend(this.conditionEpoch, this.conditionCluster, target))
       w.varint(this.conditionSequence)
     }
     this.writeFields(w, uploadId, link)
@@ -204,30 +195,28 @@ export class Mutation {
   /** Writes what follows the common part. */
   protected writeFields(_w: ByteWriter, _uploadId: number, _link: Link): void {}
 
-  #writeTtl(w: ByteWriter, { protocolVersion }: Link): void {
+  #writeTtl(w: ByteWriter, { protocolVersion, name: node }: Link): void {
+    // The encoding of `ownTtlMs` depends on the node's protocol version, so the write is retried until that is known.
+    if (this.ownTtlMs >= 0 && protocolVersion === 0)
+      throw new CacheError('UNAVAILABLE', `${node} has not answered yet`, { node })
     if (this.ownTtlMs >= 0 && protocolVersion >= TTL_BEGUN_VERSION) {
       w.varint(TTL_BEGUN)
       w.varint(this.ownTtlMs)
     }
-    w.varint(this.keepsExpiry && protocolVersion >= TTL_KEPT_VERSION ? TTL_KEPT : this.ttlMs)
+    w.varint(this.keepsExpiry ? TTL_KEPT : this.ttlMs)
   }
 }
 
 /**
- * Returns the epoch to send for a version condition. A condition on a value's version has VALUE_VERSION_OFFSET added to its epoch.
- * That offset is removed for older nodes, which know only the entry's version. A version from another cluster gets
- * epoch 0, which no entry has, so the condition fails.
+ * Returns the epoch to send for a version condition. A version from another cluster gets epoch 0, which no entry has,
+ * so the condition fails.
  */
 export function conditionEpochToSend(
   conditionEpoch: number,
   clusterId: string | undefined,
   { topology }: Target,
-  { protocolVersion }: Link,
 ): number {
-  if (clusterId !== undefined && clusterId !== topology.clusterId) return 0
-  return conditionEpoch >= VALUE_VERSION_OFFSET && protocolVersion < VALUES_VERSION
-    ? conditionEpoch - VALUE_VERSION_OFFSET
-    : conditionEpoch
+  return clusterId === undefined || clusterId === topology.clusterId ? conditionEpoch : 0
 }
 
 /**

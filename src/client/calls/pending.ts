@@ -29,13 +29,8 @@ export interface Link {
   readonly isDown: boolean
   /** Allocates the operation ids of writes to this node. */
   readonly ids: OperationIds
-  /** The protocol version of the last stream; 0 before the first WELCOME. */
+  /** The protocol version of the last stream. Before the first WELCOME it is 0, and calls are encoded for the lowest. */
   readonly protocolVersion: number
-  /**
-   * Equals `protocolVersion` while the operations stream is open. Otherwise it is 0, because the node may come back
-   * with another release.
-   */
-  readonly streamVersion: number
   /** Receives the node's notifications on the current stream about keys that this client holds in its near cache. */
   readonly near?: NearStream | undefined
   /** @throws CacheError when the operation cannot be sent now. */

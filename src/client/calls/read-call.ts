@@ -19,7 +19,6 @@ import type { CallOrder } from '../order/call-order.ts'
 import type { Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneRead } from './call.ts'
 import type { Call, Link } from './pending.ts'
-import { LOADING_VERSION, requireProtocolVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export type ReadOpcode = typeof Opcode.get | typeof Opcode.getEntry | typeof Opcode.has | typeof Opcode.ttl
@@ -119,9 +118,9 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
     return this.#tags === undefined && this.#nearRead === undefined
   }
 
-  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const flags = this.#flags | (this.#nearRead?.trackingFlags(link, target.regionId) ?? 0)
-    encodeRead(w, this.#opcode, flags, this.#timeoutMs, target, this.#tags, link)
+  encode(_slot: number, w: ByteWriter, target: Target): void {
+    const flags = this.#flags | (this.#nearRead?.trackingFlags(target.regionId) ?? 0)
+    encodeRead(w, this.#opcode, flags, this.#timeoutMs, target, this.#tags)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
@@ -223,9 +222,9 @@ export class LargeRead implements BulkCall {
     target.setKey(this.#request.region, this.#request.key)
   }
 
-  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
+  encode(_slot: number, w: ByteWriter, target: Target): void {
     const { opcode, flags, timeoutMs, tags } = this.#request
-    encodeRead(w, opcode, flags | (this.readKind << 2), timeoutMs, target, tags, link)
+    encodeRead(w, opcode, flags | (this.readKind << 2), timeoutMs, target, tags)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
@@ -316,9 +315,7 @@ export function encodeRead(
   timeoutMs: number,
   target: Target,
   tags: Uint8Array | undefined,
-  link: Link,
 ): void {
-  if (tags !== undefined) requireProtocolVersion(LOADING_VERSION, link)
   writeOperationStart(w, opcode, tags === undefined ? flags : flags | Flag.tags, timeoutMs)
   writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
   if (tags !== undefined) w.raw(tags)

@@ -20,7 +20,6 @@ import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import { OperationId } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { requireProtocolVersion } from './protocol-version.ts'
 import { LargeRead, type ValueReceiver } from './read-call.ts'
 import type { RegionCalls } from './region-calls.ts'
 import { CURRENT_IS_LARGE } from './shown-entry.ts'
@@ -146,7 +145,6 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    requireProtocolVersion(this.#mutation.version, link)
     this.#id ??= new OperationId(link.ids)
     const uploadId = this.lane === 'bulk' ? this.uploadId : -1
     this.#mutation.encode(w, this.#timeoutMs, target, this.#id, uploadId, link)

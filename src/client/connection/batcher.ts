@@ -37,7 +37,6 @@ import {
   type ReroutedOperation,
   reserve,
 } from '../calls/pending.ts'
-import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { OrderedCall } from '../order/pending-operation.ts'
 import { readsKeys } from '../order/pending-operation.ts'
@@ -288,8 +287,6 @@ export class Batcher {
    * Whether to ask the node for its timings. Among consecutive operations of one call in a frame, only the first asks.
    */
   #needsTimings(call: Call, frame: Frame): boolean {
-    // Without a stream the version is unknown, because the node may come back with an earlier release.
-    if (this.#stream === undefined || this.#options.link.protocolVersion < TIMED_VERSION) return false
     return frame.count === 0 || this.ring.find((this.#nextId - 1) >>> 0)?.call !== call
   }
 
@@ -414,7 +411,7 @@ export class Batcher {
   #needsNumber(frame: Frame): boolean {
     if (this.inFlight.latencyMs > UNNUMBERED_LATENCY_MS_MAX) return true
     const isBusy = this.inFlight.isBusyWith(this.#unansweredCount)
-    return !frame.hasOnlyWrites || isBusy || this.#options.link.protocolVersion < UNNUMBERED_VERSION
+    return !frame.hasOnlyWrites || isBusy
   }
 
   #hasCredit(frame: Frame): boolean {

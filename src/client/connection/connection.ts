@@ -21,18 +21,17 @@ import { ConnectLimit } from '../../kernel/timing/connect-limit.ts'
 import type { NodePart } from '../../observability/call-observer.ts'
 import { FrameType } from '../../wire/frames.ts'
 import {
+  checkChosenVersion,
   decodeError,
   decodeRefusing,
   decodeWelcome,
   encodeToken,
   type Welcome,
 } from '../../wire/handshake.ts'
-import { SIGNALS_VERSION } from '../../wire/messages.ts'
 import { readErrorResult, readTimes, Status } from '../../wire/results.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { decodeLocated } from '../../wire/tunnel.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { SECURITY_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearStream } from '../near-caches/near-stream.ts'
 import type { OrderedCall } from '../order/pending-operation.ts'
@@ -207,7 +206,7 @@ export class Connection implements RoutedConnection {
   renewToken(token: string | undefined): void {
     const state = this.#state
     if (state.kind !== 'ready') this.retryNow()
-    else if (token !== undefined && this.#link.protocolVersion >= SECURITY_VERSION) {
+    else if (token !== undefined) {
       this.#token = token
       state.stream.send(encodeToken(token))
     }
@@ -437,6 +436,7 @@ export class Connection implements RoutedConnection {
   #onWelcome(welcome: Welcome): void {
     const state = this.#state
     if (state.kind !== 'connecting') return
+    checkChosenVersion(welcome.version, welcome.nodeId)
     // This comes first, because the topology in the welcome may lead to `retryNow`.
     this.#connectTimeout.succeeded(this.#ports.clock.nowMs())
     this.route.onWelcome()
@@ -463,9 +463,8 @@ export class Connection implements RoutedConnection {
     const error = this.#unavailableError('is going away')
     this.batcher.failUnsent(error)
     // The node has answered all messages that it has passed on, so the others can go to the next primary.
-    if (this.#link.protocolVersion >= SIGNALS_VERSION)
-      for (const { call, slot } of this.batcher.takeMoved((sent) => sent.mayBePublished === true))
-        this.#events.onFailure(call, slot, error, 'unsent')
+    for (const { call, slot } of this.batcher.takeMoved((sent) => sent.mayBePublished === true))
+      this.#events.onFailure(call, slot, error, 'unsent')
     if (this.batcher.unansweredCount === 0) this.#reset(this.#unavailableError('went away'))
   }
 

@@ -11,7 +11,6 @@
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import { PROTOCOL_VERSION_MAX } from '../../wire/frames.ts'
 import type { LocalNode } from '../../wire/local-node.ts'
 import { Opcode, Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
@@ -42,7 +41,7 @@ export interface DirectReadsPorts {
 
 export class DirectReads {
   readonly #ports: DirectReadsPorts
-  readonly #op = Object.assign(new Operation(), { clientVersion: PROTOCOL_VERSION_MAX })
+  readonly #op = new Operation()
   readonly #reader = new ByteReader(new Uint8Array(0))
   /** A Buffer view of the last result's memory, because text is decoded faster from a Buffer. */
   #buffer: Buffer = Buffer.alloc(0)

@@ -7,17 +7,11 @@ import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { randomHex } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import {
-  MEDIUM_UNDER_WAY_BYTES_MAX,
-  PROTOCOL_VERSION_MAX,
-  PROTOCOL_VERSION_MIN,
-  RELAY_VERSION,
-} from '../../wire/frames.ts'
+import { MEDIUM_UNDER_WAY_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../wire/frames.ts'
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
 import type { Located } from '../../wire/tunnel.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
 import { type Call, type FailureStage, type ReroutedOperation, reserve } from '../calls/pending.ts'
-import { NOTICES_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near-caches/near-caches.ts'
 import type { NearStream } from '../near-caches/near-stream.ts'
@@ -156,10 +150,6 @@ export class NodeLink implements BulkHost {
   /** Whether the operations stream is open, and goes through no relay. */
   get isDirect(): boolean {
     return this.operations.isReady && this.operations.route.relayAddress === undefined
-  }
-
-  get streamVersion(): number {
-    return this.operations.isReady ? this.protocolVersion : 0
   }
 
   get clock(): TurnClock {
@@ -419,24 +409,23 @@ export class NodeLink implements BulkHost {
    * If not, the bulk stream tries the node's own address, and then a relay. The operations stream stays, with its
    * subscriptions and near caches, unless there are no relays to fall back on.
    */
-  #requireSameNode({ nodeId, version }: Welcome): void {
+  #requireSameNode({ nodeId }: Welcome): void {
     if (this.welcomedNodeId === undefined || this.welcomedNodeId === nodeId) return
     const why = `${this.address} leads to several nodes: give the client an address for each node`
-    this.isBalanced ||= version >= RELAY_VERSION && this.#events.relays.isEnabled
+    this.isBalanced ||= this.#events.relays.isEnabled
     if (!this.isBalanced) this.operations.giveUp(why)
     throw new CacheError('UNAVAILABLE', why)
   }
 
   #openNearStream(): void {
     const { near } = this.#options
-    if (near === undefined || this.protocolVersion < NOTICES_VERSION) return
+    if (near === undefined) return
     const { operations } = this
     this.operations.near = near.onStreamOpen(
       {
         get isReady(): boolean {
           return operations.isReady
         },
-        protocolVersion: this.protocolVersion,
         ask: () => operations.batcher.probe(),
         send: (message) => operations.send(message),
       },

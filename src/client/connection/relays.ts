@@ -7,7 +7,6 @@
 
 import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
 import { isUp, type NodeRecord, type Topology } from '../../topology/topology.ts'
-import { RELAY_VERSION } from '../../wire/frames.ts'
 import { encodeLocate, type Located, type Target } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
 import type { ConnectionStatus } from './connection-status.ts'
@@ -148,11 +147,11 @@ export class Relays {
     return !this.isEnabled || all.some(isInside) ? [] : this.#givenLinks()
   }
 
-  /** Returns the links that offer tunnels at an address that no node advertises. */
+  /** Returns the links that have been answered at an address that no node advertises. */
   #givenLinks(): NodeLink[] {
     const advertised = new Set(this.#options.topology().nodes.map(({ address }) => address))
     const { all } = this.#options.links
-    return all.filter((link) => !advertised.has(link.address) && link.protocolVersion >= RELAY_VERSION)
+    return all.filter((link) => !advertised.has(link.address) && link.protocolVersion > 0)
   }
 
   #entrance(): Entrance | undefined {
@@ -181,11 +180,7 @@ export class Relays {
    */
   #candidates(link: NodeLink, lane: 'operations' | 'bulk'): NodeLink[] {
     const usable = this.#options.links.all.filter(
-      (other) =>
-        (other !== link || lane === 'bulk') &&
-        other.isDirect &&
-        other.connectedNodeId !== undefined &&
-        other.protocolVersion >= RELAY_VERSION,
+      (other) => (other !== link || lane === 'bulk') && other.isDirect && other.connectedNodeId !== undefined,
     )
     const healthy = usable.filter((other) => !other.isRefusing && !other.operations.route.isSilent)
     return healthy.length > 0 ? healthy : usable

@@ -16,7 +16,7 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import type { NodeRecord, Topology } from '../../topology/topology.ts'
-import { FrameType, RELAY_VERSION } from '../../wire/frames.ts'
+import { FrameType } from '../../wire/frames.ts'
 import { decodeWelcome } from '../../wire/handshake.ts'
 import type { DialOptions, FrameStream } from '../../wire/transport.ts'
 import { encodeRelay } from '../../wire/tunnel.ts'
@@ -120,7 +120,7 @@ export class StreamFences {
     }
     this.#attempt(stream, token, link.address, {})
     if (link.address !== address) this.#attempt(stream, token, address, { isAdvertised: true })
-    const canTunnel = ports.dialer.hasTunnels === true && link.protocolVersion >= RELAY_VERSION
+    const canTunnel = ports.dialer.hasTunnels === true && link.protocolVersion > 0
     if (canTunnel && (link.address !== address || fence.rounds > 1))
       this.#attempt(stream, token, address, { relay: { address: link.address, request } })
   }

@@ -14,7 +14,6 @@ import {
   type FetchMode,
   Flag,
   Opcode,
-  RECORD_VERSION,
   ReadCode,
   TICKET,
   writeOperationStart,
@@ -23,7 +22,6 @@ import {
 import { Status } from '../../wire/results.ts'
 import { type CallServices, OneRead } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
-import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
 import { ATTACHED_VALUE_TOO_LARGE, readAttachedEntry } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
@@ -127,10 +125,9 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
     target.setKey(this.#region, this.#request.key)
   }
 
-  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    requireOpcodeSupport(Opcode.fetch, link)
+  encode(_slot: number, w: ByteWriter, target: Target): void {
     const { mode, acceptsStale, loadMs, timeoutMs, ticket, tags } = this.#request
-    if (ticket > 0 && link.streamVersion >= RECORD_VERSION) {
+    if (ticket > 0) {
       w.uint8(TICKET)
       w.varint(ticket)
     }
@@ -138,7 +135,7 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
       (this.readKind << 2) |
       (acceptsStale ? Flag.allowStale : 0) |
       (tags === undefined ? 0 : Flag.tags) |
-      (this.#nearRead?.trackingFlags(link, target.regionId) ?? 0)
+      (this.#nearRead?.trackingFlags(target.regionId) ?? 0)
     writeOperationStart(w, Opcode.fetch, flags, timeoutMs / 2)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     if (tags !== undefined) w.raw(tags)
@@ -150,8 +147,7 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
     this.#nearRead?.onAnswer(link, requestId)
     switch (status) {
       case Status.again:
-        if (link.protocolVersion >= RECORD_VERSION) this.#resolveAskAgain(r.varint(), r.uint8())
-        else this.#resolveAskAgain(0)
+        this.#resolveAskAgain(r.varint(), r.uint8())
         return
       case Status.passed:
         if (!this.isReadingLateResult) this.#partialResult = { kind: 'passed', token: 0 }

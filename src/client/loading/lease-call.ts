@@ -3,10 +3,9 @@
  * call resolves to whether the client still held the lease.
  */
 
-import { Flag, LOAD_ALONE_VERSION, Opcode, RECORD_VERSION } from '../../wire/operations.ts'
+import { Flag, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { DescribedCall } from '../calls/described-call.ts'
-import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import type { RegionHandle } from '../calls/target.ts'
 
 /**
@@ -33,14 +32,14 @@ export function leaseCall(
       opcode: Opcode.lease,
       region,
       at: key,
-      flags: (_target, { streamVersion, protocolVersion }) =>
-        (step === 'found-nothing' && streamVersion >= RECORD_VERSION ? Flag.foundNothing : 0) |
-        (step === 'failed' && streamVersion >= LOAD_ALONE_VERSION ? Flag.loadFailed : 0) |
-        (tags !== undefined && protocolVersion >= REWRITE_VERSION ? Flag.tags : 0),
-      write(w, _target, { protocolVersion }) {
+      flags:
+        (step === 'found-nothing' ? Flag.foundNothing : 0) |
+        (step === 'failed' ? Flag.loadFailed : 0) |
+        (tags !== undefined ? Flag.tags : 0),
+      write(w) {
         w.varint(token)
         w.varint(step === 'renew' ? 1 : 0)
-        if (tags !== undefined && protocolVersion >= REWRITE_VERSION) w.raw(tags)
+        if (tags !== undefined) w.raw(tags)
       },
       otherStatus: Status.absent,
       read: (_r, { status }) => status === Status.ok,

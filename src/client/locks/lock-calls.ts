@@ -7,7 +7,6 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import {
   type Attempt,
-  HOLDER_NAMES_VERSION,
   type ListedLock,
   type LockToken,
   readClientName,
@@ -134,12 +133,11 @@ export function describeLockPage(
     region,
     at: partition,
     write: (w) => w.varint(cursor),
-    read(r, { link }) {
+    read(r) {
       const count = r.varint()
       const next = r.varint()
       const locks: ListedLock[] = []
       for (let left = count; left > 0; left--) locks.push(readListedLock(r))
-      if (link.protocolVersion < HOLDER_NAMES_VERSION) return { next, locks }
       return { next, locks: locks.map((lock) => ({ ...lock, holderName: readClientName(r) })) }
     },
   }

@@ -4,7 +4,6 @@ import type { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { SIGNALS_VERSION, WEIGHTS_VERSION } from '../../wire/messages.ts'
 import { Flag, NameKind, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { Deadline } from '../calls/call.ts'
@@ -12,11 +11,6 @@ import { type CallDescription, DescribedCall } from '../calls/described-call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { PooledCopy } from '../connection/copy-pool.ts'
-
-/** Whether the node is known to have no handovers of subscribers. */
-function isEarlier({ streamVersion }: Link): boolean {
-  return streamVersion > 0 && streamVersion < SIGNALS_VERSION
-}
 
 export function channelIdOf({ name, prefix }: RegionHandle, channel: string): string {
   return `${name}\n${prefix}${channel}`
@@ -68,8 +62,8 @@ export class PublishCall extends DescribedCall<number> {
       },
       address: 'key',
       flags: upload === undefined ? 0 : Flag.uploadedMessage,
-      timeoutMs: (link) => (isEarlier(link) ? 0 : timeoutMs),
-      write: (w, _target, link) => this.#writeMessages(w, messages, link),
+      timeoutMs: () => timeoutMs,
+      write: (w) => this.#writeMessages(w, messages),
       read: (r) => r.varint(),
       explain: (error, wasLost) => (wasLost ? outcomeUnknownError(error) : error),
     })
@@ -84,14 +78,9 @@ export class PublishCall extends DescribedCall<number> {
     return super.nextAttempt(slot)
   }
 
-  #writeMessages(w: ByteWriter, batch: readonly EncodedMessage[], link: Link): void {
+  #writeMessages(w: ByteWriter, batch: readonly EncodedMessage[]): void {
     const messages = batch.filter((message) => !message.settled || this.upload !== undefined)
     if (this.upload === undefined) w.varint(messages.length)
-    else if (link.protocolVersion < SIGNALS_VERSION)
-      throw new CacheError(
-        'VALUE_TOO_LARGE',
-        `node ${link.name} takes messages of at most ${INLINE_VALUE_BYTES_MAX} bytes: upgrade it, or store the value under a key and publish the key`,
-      )
     for (const { codec, value } of messages) {
       w.uint8(codec)
       if (this.upload === undefined) w.blob(value)
@@ -106,7 +95,6 @@ export function describeSubscriberCount(region: RegionHandle, channel: string): 
   return {
     operation: 'publish',
     opcode: Opcode.publish,
-    versionMin: WEIGHTS_VERSION,
     region,
     at: channel,
     flags: Flag.withoutPatterns,
@@ -161,9 +149,7 @@ export interface SubscriptionState {
 /** Subscribes at the primary of one partition, which answers for all partitions that it serves. */
 export function describeSubscribe(subscription: SubscriptionState, partition: number): CallDescription<void> {
   const { id, region, channel, pattern } = subscription
-  const hasWeight = (link: Link): boolean =>
-    subscription.weight !== 1 && link.protocolVersion >= WEIGHTS_VERSION
-  let sent: { readonly topology: Topology; readonly revision: number; readonly asksForSignals: boolean }
+  let sent: { readonly topology: Topology; readonly revision: number }
   return {
     operation: 'subscribe',
     opcode: Opcode.subscribe,
@@ -173,26 +159,22 @@ export function describeSubscribe(subscription: SubscriptionState, partition: nu
       if (channel === undefined) target.setPartition(region, partition)
       else target.setKey(region, channel)
     },
-    flags(_target, link) {
-      // A request that is encoded before the node has answered has these flags too. Earlier versions ignore them.
-      const signalFlags = isEarlier(link) ? 0 : Flag.handover | (subscription.takesPieces ? Flag.pieces : 0)
-      return signalFlags | (hasWeight(link) ? Flag.weight : 0)
-    },
+    flags: () =>
+      Flag.handover |
+      (subscription.takesPieces ? Flag.pieces : 0) |
+      (subscription.weight === 1 ? 0 : Flag.weight),
     write(w, target, link) {
-      sent = { topology: target.topology, revision: subscription.revision, asksForSignals: !isEarlier(link) }
+      sent = { topology: target.topology, revision: subscription.revision }
       subscription.onSubscribeSend(link)
       w.varint(id)
       w.uint8(channel === undefined ? NameKind.pattern : NameKind.channel)
       w.blob(channel === undefined ? pattern : target.key.subarray(0, target.keyEnd))
-      if (hasWeight(link)) w.uint32(subscription.weight)
+      if (subscription.weight !== 1) w.uint32(subscription.weight)
     },
     read(r, { link, call }) {
       const terms = new Map<number, Term>()
       for (let left = r.varint(); left > 0; left--)
-        terms.set(r.varint(), {
-          term: r.varint(),
-          isHeld: sent.asksForSignals && link.protocolVersion >= SIGNALS_VERSION && r.uint8() === 1,
-        })
+        terms.set(r.varint(), { term: r.varint(), isHeld: r.uint8() === 1 })
       // Record this synchronously, because the stream may end before the promise's callbacks run.
       if (!call.settled) subscription.onSubscribeConfirmed(link, terms, sent.topology, sent.revision)
     },

@@ -1,13 +1,8 @@
 /**
  * Lets several subscribers of one process share a subscription, so that each message reaches the process only once.
  * The nodes count the subscription as that many receivers, which is its weight.
- *
- * Nodes with a protocol version below 10 ignore weights, and count each subscription as one subscriber. While the
- * cluster has such a node, a placeholder subscription is added for each further subscriber. Placeholders have weight 0,
- * so old and new nodes arrive at the same count.
  */
 
-import { WEIGHTS_VERSION } from '../../wire/messages.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { OpenSubscription } from './messaging.ts'
 import { type ChannelPattern, openSubscription } from './messaging-calls.ts'
@@ -26,7 +21,6 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
   readonly #opening = new AbortController()
   #shared: OpenSubscription | undefined
   #closing: Promise<void> | undefined
-  readonly #placeholders: OpenSubscription[] = []
   /** Only one update runs at a time, and changes made meanwhile are combined into the next one. */
   #lastUpdate: Promise<void> = Promise.resolve()
   /** The timeout of the next update, or 0 if none is due. */
@@ -61,21 +55,15 @@ export class SharedSubscription<T, Subscriber extends SharingSubscriber> {
     const options = { timeout: this.#dueTimeoutMs, signal: this.#opening.signal }
     this.#dueTimeoutMs = 0
     const { subscribers } = this
-    const [calls, target, placeholders] = [this.#calls, this.#target, this.#placeholders]
+    const [calls, target] = [this.#calls, this.#target]
     const weight = subscribers.size
     const onMissed = (): void => {
       for (const one of subscribers) one.interrupted()
     }
     const handler = (message: T, channel: string): void => this.#deliver(subscribers, message, channel)
-    await Promise.all(placeholders.splice(Math.max(0, weight - 1)).map(({ inbox }) => inbox.close()))
     if (weight === 0) await this.#closing
     else if (this.#shared !== undefined)
       await this.#shared.registration.setWeight(weight, calls.core.deadline(options))
     else this.#shared = await openSubscription(calls, target, handler, { ...options, onMissed }, weight)
-    const hasOlderNode = calls.core.router.nodes.some(
-      ({ protocolVersion }) => protocolVersion > 0 && protocolVersion < WEIGHTS_VERSION,
-    )
-    while (hasOlderNode && placeholders.length < weight - 1)
-      placeholders.push(await openSubscription(calls, target, () => {}, undefined, 0))
   }
 }

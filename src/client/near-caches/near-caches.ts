@@ -37,7 +37,6 @@ export interface Invalidation {
 /** The connection over which a node reports changes. */
 export interface NearConnection {
   readonly isReady: boolean
-  readonly protocolVersion: number
   /** Sends an empty request as a heartbeat, unless a request is already in flight. */
   ask(): void
   send(message: Uint8Array): boolean
@@ -254,7 +253,7 @@ export class NearCaches {
   }
 
   #sendHitReport(stream: NearStream, connection: NearConnection): void {
-    const report = stream.takeReport(stream.hits.take(this.#ports.topology()), connection.protocolVersion)
+    const report = stream.takeReport(stream.hits.take(this.#ports.topology()))
     if (report !== undefined) connection.send(report)
   }
 

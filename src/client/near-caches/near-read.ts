@@ -8,7 +8,6 @@ import { parseDurationMs } from '../../kernel/units.ts'
 import { Flag } from '../../wire/operations.ts'
 import type { Tracked } from '../../wire/results.ts'
 import type { Link } from '../calls/pending.ts'
-import { NOTICES_VERSION } from '../calls/protocol-version.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { EncodedValue } from '../codecs/value-codec.ts'
 import type { EntryHead } from '../operations/entry.ts'
@@ -68,10 +67,8 @@ export class NearRead {
   }
 
   /** Called when the read is sent. Returns the operation flags that ask the node to track the key. */
-  trackingFlags(link: Link, regionId: number): number {
+  trackingFlags(regionId: number): number {
     this.#regionId = regionId
-    // The version is 0 until the node has answered. Sending the flags is safe then, because older nodes ignore them.
-    if (link.protocolVersion !== 0 && link.protocolVersion < NOTICES_VERSION) return 0
     if (this.#cache.isHotOnly) return Flag.trackIfHot
     return this.#cache.takesValues ? Flag.track | Flag.update : Flag.track
   }

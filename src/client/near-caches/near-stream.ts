@@ -200,7 +200,7 @@ export class NearStream implements EntryStream {
   }
 
   /** Builds the usage report: the entries that were hit, so that the node does not evict them, and the hottest keys. */
-  takeReport(hits: NearHits, protocolVersion: number): Uint8Array | undefined {
+  takeReport(hits: NearHits): Uint8Array | undefined {
     const used = this.#hitRecords.splice(0)
     if (used.length === 0) return undefined
     const w = new ByteWriter(16 + 4 * used.length)
@@ -210,7 +210,7 @@ export class NearStream implements EntryStream {
         entry.isUsed = false
       w.varint(record)
     }
-    writeNearHits(w, hits, protocolVersion)
+    writeNearHits(w, hits)
     return finishFrame(w)
   }
 

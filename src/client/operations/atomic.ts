@@ -23,7 +23,6 @@ import { withStackAbove } from '../calls/call-error.ts'
 import { Answer, conditionEpochToSend, type Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import { OperationId } from '../calls/operation-ids.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { requireProtocolVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { durabilityFor, replicationOf } from '../calls/replication.ts'
@@ -342,7 +341,7 @@ class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
         check.kind === 'version'
           ? {
               ...check,
-              partitionEpoch: conditionEpochToSend(check.partitionEpoch, check.clusterId, target, link),
+              partitionEpoch: conditionEpochToSend(check.partitionEpoch, check.clusterId, target),
             }
           : check
       writeAtomicCheck(
@@ -357,10 +356,6 @@ class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
     }
     for (const { key, mutation } of this.#writes) {
       memberTarget.setKey(this.#region, key)
-      requireProtocolVersion(
-        mutation instanceof RateLimitMutation ? SECURITY_VERSION : mutation.version,
-        link,
-      )
       mutation.encode(w, 0, memberTarget, undefined, -1, link)
     }
     if (w.length - start > GROUP_BYTES_MAX) {

@@ -12,7 +12,6 @@ import type { CallServices } from '../calls/call.ts'
 import { Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import type { OperationId } from '../calls/operation-ids.ts'
 import type { Link } from '../calls/pending.ts'
-import { LOADING_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
@@ -22,11 +21,6 @@ import type { DeleteOptions, WriteOptions } from '../options/client-options.ts'
 export class DeleteMutation extends Mutation {
   constructor(options: WriteOptions | undefined, defaults: WriteDefaults) {
     super(Opcode.delete, options, defaults)
-  }
-
-  /** The lowest protocol version that a node needs for this operation. */
-  override get version(): number {
-    return this.isStale ? LOADING_VERSION : super.version
   }
 
   /** Whether the delete only marks the entry as stale, so that it stays available for its grace period. */

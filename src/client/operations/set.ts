@@ -12,7 +12,6 @@ import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { readRoleList, readTagList, Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
 import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
-import { LOADING_VERSION, NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -26,10 +25,7 @@ import { type AccessControl, readVersion } from './entry.ts'
 /** Larger values are uploaded separately from their operation, so that a frame can hold several operations. */
 export const INLINE_SET_BYTES_MAX: number = 32 * 1024
 
-/**
- * An internal option of `set` with which the entry keeps its expiry. Older nodes do not support it, so also pass the
- * remaining time as `ttl`.
- */
+/** An internal option of `set` with which the entry keeps its expiry. It takes effect only beside a `ttl`. */
 export const KEEP_EXPIRY: unique symbol = Symbol('keep expiry')
 /**
  * An internal option of `set` for an entry whose `ttl` is only the time that it has left. The option gives the entry's
@@ -43,8 +39,6 @@ const ENTRY_ROLES_MAX = 16
 export class SetMutation extends Mutation {
   /** Tag count and tags, encoded. */
   tags: Uint8Array | undefined
-  /** Whether the entry is reserved for roles (`accessControl`), which are encoded among the tags. */
-  hasAccessControl = false
   codec = 0
   /** A private copy, kept until the write has finished. */
   value: Uint8Array | undefined
@@ -52,15 +46,6 @@ export class SetMutation extends Mutation {
   graceMs = 0
   /** The token of the fill lease under which the value was loaded, or 0 if there is no lease. */
   leaseToken = 0
-
-  /** The lowest protocol version that a node needs for this operation. */
-  override get version(): number {
-    if (this.codec === Codec.none) return NOT_FOUND_VERSION
-    if (this.hasAccessControl) return SECURITY_VERSION
-    // How `keepsExpiry` and `ownTtlMs` are encoded depends on the node's protocol version. Requiring a version above 1
-    // makes the call wait until the node's version is known.
-    return this.keepsExpiry || this.ownTtlMs >= 0 ? LOADING_VERSION : super.version
-  }
 
   override get valueBytes(): number {
     return this.value?.length ?? 0
@@ -179,7 +164,6 @@ export function setMutation(
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {
       const roles = accessControl === undefined ? [] : [...new Set(checkRoles(accessControl))].map(roleTag)
-      mutation.hasAccessControl = roles.length > 0
       mutation.tags = encodeTags(tags === undefined ? [] : tags, roles)
       if (mutation.tags !== undefined) mutation.flags |= Flag.tags
     }

@@ -6,10 +6,9 @@
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { slotOf } from '../../kernel/key-table.ts'
-import { BEFORE_ALL, RECORD_VERSION, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
+import { BEFORE_ALL, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
 import { OperationId } from '../calls/operation-ids.ts'
 import type { Call, Link, PendingRing } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
@@ -148,7 +147,6 @@ export class PendingOperation extends PendingWrite {
   /**
    * Writes the ordering prefixes (FOLLOWS, RECORD and BEFORE) that must precede this operation in the request frame.
    * @param requestId the request id of this attempt to send the operation
-   * @throws CacheError UNAVAILABLE if a retried read needs its operation id, but the node's protocol version is unknown
    */
   encode(w: ByteWriter, requestId: number, link: Link, partition: number): void {
     for (const earlier of this.predecessors ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
@@ -157,14 +155,6 @@ export class PendingOperation extends PendingWrite {
     // An earlier attempt may have put a version into the deletion (`#limitDeletion`). Clear that version, because
     // without the BEFORE prefix the node would take it for a condition.
     if (this.droppedBy !== undefined) this.call.mutationOf?.(this.slot).drop()
-    // While the node's protocol version is unknown, the read's operation id cannot be sent. A retry without the id
-    // could return the value of a later write.
-    if (link.streamVersion === 0 && this.#readOperationId !== undefined)
-      throw new CacheError('UNAVAILABLE', `${link.name} has not answered yet`, { node: link.name })
-    if (link.streamVersion < RECORD_VERSION) {
-      this.isRecorded = false
-      return
-    }
     if (this.isRecorded) {
       if (this.access === 'read') this.#readOperationId ??= new OperationId(link.ids)
       writeRecord(w, this.#readOperationId)

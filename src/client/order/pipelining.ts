@@ -12,7 +12,7 @@
  * had an operation sent back.
  */
 
-import { FOLLOWS_VERSION, needsPrimary } from '../../wire/operations.ts'
+import { needsPrimary } from '../../wire/operations.ts'
 import type { Link } from '../calls/pending.ts'
 import type { QueueEntry } from './key-queue.ts'
 import type { PendingOperation } from './pending-operation.ts'
@@ -94,7 +94,6 @@ function tryPipelineBehind(
   const earlier = entry.operation
   if (operation.call.lane !== 'operations' || earlier.call.lane !== 'operations') return false
   if (earlier.hasSteps || entry.round !== entry.queue.round || !earlier.isUnderWay) return false
-  if ((earlier.link?.protocolVersion ?? 0) < FOLLOWS_VERSION) return false
   if (route !== undefined && (route.link !== earlier.link || route.partitionEpoch !== earlier.partitionEpoch))
     return false
   operation.predecessors ??= []

@@ -23,7 +23,7 @@ import { GlobIndex } from '../../kernel/glob/glob-index.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { within } from '../../kernel/timing/sleep.ts'
-import { Flag, RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
+import { writeBefore } from '../../wire/operations.ts'
 import { Members } from '../calls/members.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'
 import { PORTION_MAX } from '../calls/portions.ts'
@@ -296,18 +296,12 @@ class Invalidation implements LaterInvalidation {
     entry: StoredEntry,
     valueVersion: Version,
     options: CallOptions | undefined,
-    mayRead = true,
   ): Promise<boolean> {
     const { region, key } = entry
     const calls = this.#callsOf(region)
-    const deletion = new OvertakenEntryDeletion(calls.defaults, valueVersion, mayRead)
+    const deletion = new OvertakenEntryDeletion(calls.defaults, valueVersion)
     if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
-    try {
-      return (await sendWrite(calls, 'delete', key, deletion, options)) === true
-    } catch (error) {
-      if (!mayRead || toCacheError(error).code !== 'PERMISSION_DENIED') throw error
-      return this.#removeEntry(entry, valueVersion, options, false)
-    }
+    return (await sendWrite(calls, 'delete', key, deletion, options)) === true
   }
 
   /** @throws CacheError OUTCOME_UNKNOWN if the key has an entry that a write without an answer may have stored */
@@ -445,22 +439,17 @@ function patternOfPrefix(prefix: string): Uint8Array {
  */
 class OvertakenEntryDeletion extends DeleteMutation {
   readonly #valueVersion: Version
-  readonly #mayRead: boolean
 
-  constructor(defaults: WriteDefaults, valueVersion: Version, mayRead: boolean) {
+  constructor(defaults: WriteDefaults, valueVersion: Version) {
     super(undefined, defaults)
     this.#valueVersion = valueVersion
-    this.#mayRead = mayRead
   }
 
   override encode(...parts: Parameters<DeleteMutation['encode']>): void {
-    const [w, , , , , link] = parts
-    const hasPrefix = link.streamVersion >= RECORD_VERSION
-    if (hasPrefix) writeBefore(w, 0)
-    // The prefix with stamp 0 spares every entry except the version in the condition. Without the prefix, a node
-    // accepts a condition only from callers that may read.
-    if (hasPrefix || this.#mayRead) this.setCondition({ valueVersion: this.#valueVersion })
-    else this.flags &= ~Flag.condition
+    const [w] = parts
+    // The prefix with stamp 0 spares every entry except the version in the condition.
+    writeBefore(w, 0)
+    this.setCondition({ valueVersion: this.#valueVersion })
     super.encode(...parts)
   }
 }

@@ -81,14 +81,13 @@ export async function allKeys(
 
 /**
  * Returns the function that requests pages.
- * @param thorough if given, pages also list stale entries and keys that are being loaded, and nodes need its
- * protocol version
+ * @param thorough if given, pages also list stale entries and keys that are being loaded
  */
 export function createPageFetcher(
   calls: RegionCalls,
   method: string,
   options: ScanOptions | undefined,
-  thorough?: { readonly readKind: number; readonly versionMin: number },
+  thorough?: { readonly readKind: number },
 ): FetchPage {
   const { core, region } = calls
   const { readKind } = thorough ?? calls
@@ -98,7 +97,6 @@ export function createPageFetcher(
       {
         operation: method,
         opcode: Opcode.scan,
-        versionMin: thorough?.versionMin,
         readKind,
         region,
         at: partition,

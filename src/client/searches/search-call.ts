@@ -6,7 +6,7 @@
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { type Opcode, RECORD_VERSION } from '../../wire/operations.ts'
+import type { Opcode } from '../../wire/operations.ts'
 import { readCovered, type SearchAnswer, skipIfAllCovered, writeAsked } from '../../wire/searches.ts'
 import type { CallDescription } from '../calls/described-call.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -72,11 +72,11 @@ export function describeSearch(
       w.raw(list.encode(topology))
       w.raw(search.rest)
     },
-    read(r, { link, call }) {
+    read(r, { call }) {
       // An invalidation does not need to know where entries were found.
       const isFullyCovered = isInvalidation && skipIfAllCovered(r, partitions.length)
       const answer = isFullyCovered ? { found: [], left: [] } : readCovered(r, partitions)
-      const invalidationStamp = isInvalidation && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
+      const invalidationStamp = isInvalidation ? r.varint() : 0
       if (!call.settled) search.onStamp?.(invalidationStamp, partitions, answer.left)
       return answer
     },

@@ -71,21 +71,12 @@ export async function partitionsWithKeys(
   durability: number,
   options?: CallOptions,
 ): Promise<number[]> {
-  const { router, settings } = calls.core
-  const allPartitions = calls.region.partitions(router.topology)
-  // A search fails and is retried until the node's protocol version is known. A custom retry policy may forbid those
-  // retries, so skip the search.
-  if (
-    settings.retry !== undefined &&
-    allPartitions.some((partition) => router.primaryOf(partition)?.protocolVersion === 0)
-  )
-    return allPartitions
   const w = new ByteWriter(8 + prefixOrPattern.length)
   w.blob(prefixOrPattern)
   const opcode = method === 'clear' ? Opcode.findPrefix : Opcode.findPattern
   return (
     (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ??
-    allPartitions
+    calls.region.partitions(calls.core.router.topology)
   )
 }
 

@@ -9,24 +9,19 @@ import type { ScanOptions } from '../options/client-options.ts'
 import { createPageFetcher, encodePattern, type FetchPage, SCAN_BUCKETS, Scan } from './scan.ts'
 import { partitionsWithKeys } from './search.ts'
 
-/**
- * Scans all matching keys, for a pass over the region such as `reencrypt`.
- * @param versionMin nodes of an older protocol version fail the scan
- */
+/** Scans all matching keys, for a pass over the region such as `reencrypt`. */
 export function scanIncludingStale(
   calls: RegionCalls,
   method: string,
   options: (ScanOptions & { readonly pattern?: string }) | undefined,
-  versionMin: number,
 ): Scan {
-  const fetch = createPageFetcher(calls, method, options, { readKind: ReadCode.primary, versionMin })
+  const fetch = createPageFetcher(calls, method, options, { readKind: ReadCode.primary })
   return new Scan(calls, fetch, options?.pattern ?? '*', options)
 }
 
 /**
  * Yields the matching keys for a deletion. A missed key would survive, so the reads are linearizable unless the
- * durability is 'one' (R124). Only partitions with matching keys are read. Nodes before protocol version 6 list fresh
- * entries only.
+ * durability is 'one' (R124). Only partitions with matching keys are read.
  */
 export async function* keysToDelete(calls: RegionCalls, pattern: string): AsyncGenerator<string> {
   const { core, region, defaults } = calls
@@ -36,7 +31,7 @@ export async function* keysToDelete(calls: RegionCalls, pattern: string): AsyncG
   )
   const durability = defaults.durability || DurabilityCode[region.record(core.router.topology).durability]
   const readKind = durability === DurabilityCode.one ? ReadCode.primary : ReadCode.linearizable
-  const fetchFromNode = createPageFetcher(calls, 'scan', undefined, { readKind, versionMin: 0 })
+  const fetchFromNode = createPageFetcher(calls, 'scan', undefined, { readKind })
   const fetch: FetchPage = async (partition, ...rest) =>
     matchingPartitions.has(partition)
       ? fetchFromNode(partition, ...rest)

@@ -7,7 +7,7 @@
  * - A permanently refused record is replaced and not merged, because its write would never have reached the table.
  */
 
-import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import { compareVersions } from '../../kernel/ids.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
@@ -27,8 +27,8 @@ export interface TableWrite {
   readonly value: RawValue
   readonly members: readonly string[]
   readonly options: SetOptions | undefined
-  /** Sends the value once: as an AMEND, which names its columns, or without `amendment` as a plain STORE. */
-  send(value: RawValue, amendment: Amendment | undefined): Promise<WriteOutcome>
+  /** Sends the value once, as an AMEND, which names its columns. */
+  send(value: RawValue, amendment: Amendment): Promise<WriteOutcome>
 }
 
 interface MergedWrite {
@@ -45,14 +45,7 @@ export async function writeToTable(parts: FlushParts, write: TableWrite): Promis
   const deadlineMs = core.clock.nowMs() + core.timeoutMs(options)
   let attempt = withoutMerging(parts, write)
   for (let conflicts = 0; ; conflicts++) {
-    let outcome: WriteOutcome
-    try {
-      outcome = await write.send(attempt.value, attempt.amendment)
-    } catch (error) {
-      if (toCacheError(error).code !== 'UNSUPPORTED') throw error
-      // An older node does not support AMEND, so send a STORE, which replaces any record.
-      return write.send(attempt.value, undefined)
-    }
+    const outcome = await write.send(attempt.value, attempt.amendment)
     if (outcome !== false) return outcome
     if (conflicts > 0 && core.clock.nowMs() >= deadlineMs)
       throw new CacheError(

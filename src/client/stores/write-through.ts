@@ -117,8 +117,8 @@ async function settleWithTableRow(
     const value = row === undefined ? undefined : encodeRow(calls, key, row, options?.encryption)
     if (value !== undefined && value.bytes.length <= INLINE_SET_BYTES_MAX) return await settle(value)
   } catch (error) {
-    // Older nodes cannot settle with a row, and the row may not be encodable. It is then left uncached.
-    if (!['UNSUPPORTED', 'SERIALIZATION', 'VALUE_TOO_LARGE'].includes(toCacheError(error).code)) throw error
+    // A row that cannot be encoded is left uncached.
+    if (!['SERIALIZATION', 'VALUE_TOO_LARGE'].includes(toCacheError(error).code)) throw error
   }
   // If the record is already gone, `drop` does nothing. Settling as `stored` still removes the cached entry and cancels
   // running loads of the key. Both may hold a row from before this write (R139).

@@ -58,7 +58,7 @@ export async function removeOldVersions(
     return (await sweep.rewrite(key, entry)) ? 'migrated' : 'raced'
   }
   const counts = { migrated: 0, deleted: 0 }
-  await visitInBatches(scanIncludingStale(calls, METHOD, options, 0), CONCURRENT_ENTRIES, async (key) => {
+  await visitInBatches(scanIncludingStale(calls, METHOD, options), CONCURRENT_ENTRIES, async (key) => {
     try {
       const outcome = await sweep.readAndModify(key, (entry) => migrateOrDelete(key, entry))
       if (outcome === 'migrated' || outcome === 'deleted') counts[outcome]++

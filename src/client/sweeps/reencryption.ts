@@ -13,7 +13,6 @@ import {
 import { checkType, numberIn } from '../../kernel/option-checks.ts'
 import { Throttle } from '../../kernel/timing/throttle.ts'
 import { Codec } from '../../wire/operations.ts'
-import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
 import type { ReencryptOptions, ReencryptProgress } from '../options/methods.ts'
@@ -84,7 +83,7 @@ class Reencryption {
     this.#encryptsPlain = encryptPlain
     // Write to a quorum, so that a failover cannot bring back a value whose master key has been removed.
     this.#sweep = new Sweep(calls, 'reencrypt', { ...options, durability: 'quorum' })
-    this.#scan = scanIncludingStale(calls, 'reencrypt', options, REWRITE_VERSION)
+    this.#scan = scanIncludingStale(calls, 'reencrypt', options)
     this.#checkpoint = { cursor: this.#scan.cursor, share: this.#scan.share }
     this.#fractionDoneAtStart = this.#checkpoint.share
     this.#startMs = calls.core.clock.nowMs()

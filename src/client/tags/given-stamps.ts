@@ -19,7 +19,7 @@ export class InvalidationStamps {
   }[] = []
   #byPartition: Map<number, StampRange> | undefined
 
-  /** Whether every node has reported its stamp. Nodes of earlier releases do not report it. */
+  /** Whether every node has reported its stamp. An INVALIDATE, which is sent to each partition, has none. */
   get areKnown(): boolean {
     return this.#answers.every(({ invalidationStamp }) => invalidationStamp > 0)
   }

@@ -6,15 +6,7 @@
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
-import {
-  DurabilityCode,
-  Flag,
-  Keeps,
-  Opcode,
-  ReadCode,
-  UPDATE_VERSION,
-  writeUpdate,
-} from '../../wire/operations.ts'
+import { DurabilityCode, Flag, Keeps, Opcode, ReadCode, writeUpdate } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import { DescribedCall } from '../calls/described-call.ts'
@@ -179,12 +171,9 @@ export class UpdateSteps {
         if (queue !== undefined) queue.turnWaitEndMs = core.clock.nowMs()
       })
     } catch (error) {
-      if (!(error instanceof CacheError)) throw error
-      if (error.code === 'TIMEOUT') throw this.#tooBusy(error, hasWaitedInLine)
-      if (error.code !== 'UNSUPPORTED') throw error
-      // A node of an earlier release has no turns, so the competitors spread their attempts instead.
-      const delayMs = (core.ports.random.uint32() / 2 ** 32) * attemptMs * Math.min(this.#conflictCount, 8)
-      await new Promise<void>((resolve) => core.ports.scheduler.after(delayMs, resolve))
+      throw error instanceof CacheError && error.code === 'TIMEOUT'
+        ? this.#tooBusy(error, hasWaitedInLine)
+        : error
     }
     // A write that times out has an unknown outcome, so a hopeless attempt is not begun.
     if (core.clock.nowMs() >= (this.#turn > 0 ? this.#deadline.deadlineMs : lastChanceMs))
@@ -304,16 +293,15 @@ class UpdateMutation extends SetMutation {
         (ttlMs === undefined ? Keeps.expiry : 0) |
         (graceMs === undefined ? Keeps.grace : 0) |
         (tags === undefined ? Keeps.stamp : 0)
-    // A node of an earlier release needs the remaining time and the grace period in the request.
+    // The request states the kept times too, but the node takes the exact ones from its entry.
     const remainingMs = kept?.ttlRemaining === undefined ? 0 : Math.max(1, Math.round(kept.ttlRemaining))
     this.setTtl(ttlMs ?? (kept === undefined ? defaults.ttlMs : remainingMs))
     this.graceMs = graceMs ?? kept?.graceMs ?? 0
-    this.hasAccessControl = roles.length > 0
     this.tags = encodeTags(tags ?? kept?.tags ?? [], [...new Set(roles)].map(roleTag))
     if (this.tags !== undefined) this.flags |= Flag.tags
   }
 
-  /** The write always has a condition, although `encode` sets it only once the node's version is known. */
+  /** The write always has a condition, although only `encode` sets it. */
   override get isDroppable(): boolean {
     return false
   }
@@ -323,18 +311,11 @@ class UpdateMutation extends SetMutation {
   }
 
   override encode(...parts: Parameters<Mutation['encode']>): void {
-    const [w, , , , , link] = parts
+    const [w] = parts
     const original = this.#original
-    const isKnown = link.streamVersion >= UPDATE_VERSION
-    if (isKnown) writeUpdate(w, this.#turn, this.#keeps)
-    if (this.opcode !== Opcode.delete) {
-      // Without the prefix, only a SET can keep the exact expiry, and it has no grace period.
-      this.keepsExpiry = !isKnown && this.graceMs === 0 && (this.#keeps & Keeps.expiry) !== 0
-      this.opcode = isKnown || this.graceMs > 0 ? Opcode.fill : Opcode.set
-    }
-    // A change of the expiry does no harm if the node keeps the expiry.
-    if (original === undefined) this.setCondition('absent')
-    else this.setCondition(isKnown ? { valueVersion: original.valueVersion } : { version: original.version })
+    writeUpdate(w, this.#turn, this.#keeps)
+    // The condition names the value's version, because a change of the expiry does no harm if the node keeps the expiry.
+    this.setCondition(original === undefined ? 'absent' : { valueVersion: original.valueVersion })
     super.encode(...parts)
   }
 

@@ -2,9 +2,8 @@
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { Flag, NameKind, Opcode } from '../../wire/operations.ts'
-import { ANSWER_LIMIT_VERSION, ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
+import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
 import type { CallDescription } from '../calls/described-call.ts'
-import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
@@ -65,22 +64,19 @@ export function describeWatch(
   waitMs: number,
   values: ValueCodec,
 ): CallDescription<readonly Section[]> {
-  const limitFor = (link: Link): WatchedName['answerBytesMax'] =>
-    link.streamVersion >= ANSWER_LIMIT_VERSION ? answerBytesMax : undefined
   return {
     operation: 'watch',
     opcode: Opcode.watch,
     region,
     at: partitions[0] ?? 0,
-    flags: (_, link) => (limitFor(link) === undefined ? 0 : Flag.answerLimit),
-    write(w, _, link) {
+    flags: answerBytesMax === undefined ? 0 : Flag.answerLimit,
+    write(w) {
       w.varint(waitMs)
       w.uint8(key === undefined ? NameKind.pattern : NameKind.channel)
       w.blob(name)
       w.varint(partitions.length)
       for (const partition of partitions) writePosition(w, history.positionOf(partition))
-      const bytesMax = limitFor(link)?.()
-      if (bytesMax !== undefined) w.varint(bytesMax)
+      if (answerBytesMax !== undefined) w.varint(answerBytesMax())
     },
     read(r) {
       const decoding: Decoding = { values, region: region.unprefixed, pendingDecodes: [] }

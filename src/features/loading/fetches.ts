@@ -3,7 +3,6 @@
 import { type Engine, type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
 import { writeCurrentEntry, writeEntryHead } from '../../replication/primary/entry-result.ts'
 import { checkKey, type WriteLimits } from '../../replication/primary/write-limits.ts'
 import type { Replicator } from '../../replication/replicator.ts'
@@ -16,16 +15,7 @@ import type { ReadCopies } from '../../server/feature-ports.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import type { RegionCounters } from '../../server/region-counters.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import {
-  AgainKind,
-  FetchMode,
-  Flag,
-  LOAD_ALONE_VERSION,
-  type Operation,
-  RECORD_VERSION,
-  STORES_VERSION,
-  tagViews,
-} from '../../wire/operations.ts'
+import { AgainKind, FetchMode, Flag, type Operation, tagViews } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import type { HitCurves } from '../inspection/hit-curves.ts'
 import type { Links } from '../sites/links.ts'
@@ -129,20 +119,14 @@ export class Fetches {
     const { partition } = replica
     const { fillLeases, replicator } = this.#ports
     const isRefresh = op.mode === FetchMode.refresh
-    const supportsTickets = op.clientVersion >= RECORD_VERSION
-    const ticket =
-      supportsTickets && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
+    const ticket = isRefresh ? 0 : fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs)
     const loadsAlone =
-      op.clientVersion >= LOAD_ALONE_VERSION &&
-      fillLeases.passed.hasFailedSince(partition, hash, ticket) &&
-      replicator.reads.hasLease(replica)
+      fillLeases.passed.hasFailedSince(partition, hash, ticket) && replicator.reads.hasLease(replica)
     const waits = canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh && !loadsAlone
     const payload = this.#scratch
     payload.clear()
-    if (supportsTickets) {
-      payload.varint(ticket)
-      payload.uint8(loadsAlone ? AgainKind.alone : waits ? AgainKind.waited : AgainKind.atOnce)
-    }
+    payload.varint(ticket)
+    payload.uint8(loadsAlone ? AgainKind.alone : waits ? AgainKind.waited : AgainKind.atOnce)
     if (waits) {
       outcome.payload = payload.toBytes()
       fillLeases.await(partition, hash, outcome, ticket)
@@ -223,9 +207,7 @@ export class Fetches {
     const { fillLeases, links } = this.#ports
     // A write-behind of this key has not reached the database, so a load could return an outdated row (R135).
     if (this.#lookup.pendingRecord(replica, op, body) !== NO_ENTRY) {
-      if (freshEntry !== NO_ENTRY) return this.#writeFetched(freshEntry, context, w)
-      if (op.clientVersion >= STORES_VERSION) return Status.absent
-      throw new CacheError('UNSUPPORTED', 'the key was deleted by a write-behind: upgrade this client')
+      return freshEntry === NO_ENTRY ? Status.absent : this.#writeFetched(freshEntry, context, w)
     }
     if (this.#answerWithLoadedValue(replica, hash, context)) return Status.passed
     const token = fillLeases.grant(
@@ -256,7 +238,7 @@ export class Fetches {
     const { engine } = this.#ports
     const includesValue = this.#fitsInResult(entry, context)
     if (includesValue) {
-      writeEntryHead(engine, entry, w, context.op.clientVersion)
+      writeEntryHead(engine, entry, w)
       this.#fetchedEntry = entry
     }
     w.varint(engine.valueBytes(entry))
@@ -270,7 +252,7 @@ export class Fetches {
     if (entry !== undefined && this.#fitsInResult(entry, context)) {
       w.uint8(1)
       this.#writeFetched(entry, context, w)
-    } else writeCurrentEntry(this.#ports.engine, entry, w, context.op.clientVersion)
+    } else writeCurrentEntry(this.#ports.engine, entry, w)
   }
 
   #fitsInResult(entry: EntryIndex, { largeResults }: OperationContext): boolean {

@@ -9,7 +9,7 @@ import { May } from '../../security/access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import { ReplicaAccess } from '../../server/replica-access.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
-import { HOLDER_NAMES_VERSION, LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
+import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import { Opcode } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import type { LockName } from './lock-queue.ts'
@@ -50,7 +50,7 @@ export class LockRequests {
       const grants = access.keys(op.regionId)
       writeResult(w, requestId, Status.ok)
       const mayRead = (key: Uint8Array): boolean => grants?.allow(May.read, key, 0, key.length) !== false
-      locks.list(replica, op.regionId, op.count, w, mayRead, op.clientVersion >= HOLDER_NAMES_VERSION)
+      locks.list(replica, op.regionId, op.count, w, mayRead)
       return
     }
     checkKey(op, this.#ports.options.keyBytesMax)

@@ -202,8 +202,7 @@ export class Locks {
 
   /**
    * Writes a page of the held locks of a region in one partition, starting at index `from`. The page has the number of
-   * its locks, the index of the next page (0 after the last page), the locks, and optionally the names of their
-   * holders.
+   * its locks, the index of the next page (0 after the last page), the locks, and the names of their holders.
    */
   list(
     replica: Replica,
@@ -211,7 +210,6 @@ export class Locks {
     from: number,
     w: ByteWriter,
     isVisible: (key: Uint8Array) => boolean,
-    withNames = false,
   ): void {
     this.#restoreLocks()
     const nowMs = this.#parts.clock.monotonicMs()
@@ -226,7 +224,7 @@ export class Locks {
       const { name, token, holder, endMs, waiting } = heldLocks[next++] as LockQueue
       const leftMs = Math.ceil(endMs - nowMs)
       writeListedLock(encodedLocks, name.key, { token, holder: holder as Attempt, leftMs, waiting })
-      if (withNames) writeClientName(names, this.#holderName(replica, name))
+      writeClientName(names, this.#holderName(replica, name))
     }
     w.varint(Math.max(0, next - from))
     w.varint(next < heldLocks.length ? next : 0)

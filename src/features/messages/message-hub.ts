@@ -21,7 +21,7 @@ import type { OperationContext } from '../../server/operation-context.ts'
 import type { ReplicaAccess } from '../../server/replica-access.ts'
 import { groupOf } from '../../topology/topology.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { encodeMessage, encodeSignal, MESSAGE_BYTES_MAX, SIGNALS_VERSION } from '../../wire/messages.ts'
+import { encodeMessage, encodeSignal, MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
 import { Flag, NameKind, Opcode, type Operation } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import type { MessageOutbox } from './message-outbox.ts'
@@ -133,7 +133,6 @@ export class MessageHub {
       throw invalidArgument(`a subscription is to a channel (0) or a pattern (1), not ${op.mode}`)
     if (this.#ports.replicator.region(op.regionId) === undefined)
       throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
-    if (op.clientVersion < SIGNALS_VERSION) op.flags &= ~(Flag.handover | Flag.pieces)
     // The name is copied, so that the subscription does not keep the frame in memory.
     const name = new Uint8Array(body.subarray(op.keyStart, op.keyEnd))
     this.#table.register(op, replica.partition, name, isPattern, outbox, access)

@@ -109,10 +109,10 @@ export class SessionNearCache implements ReadCopies {
   }
 
   /** Handles a report of near cache hits. They count as requests, so that a key stays hot while clients cache it. */
-  onHitReport(calls: CallMonitor, r: ByteReader, clientName: string, protocolVersion: number): void {
+  onHitReport(calls: CallMonitor, r: ByteReader, clientName: string): void {
     if (!this.feed.touchReportedKeys(r)) return
     const { engine, replicator, counters, keyBytesMax } = this.#ports
-    const { regions, keys } = readNearHits(r, protocolVersion)
+    const { regions, keys } = readNearHits(r)
     for (const { regionId, hits, absent } of regions) {
       if (replicator.region(regionId) === undefined) continue
       if (((this.#access.keys(regionId)?.somewhere ?? May.read) & May.read) === 0) continue

@@ -144,10 +144,7 @@ export class Feeds {
     this.#pollTimer.cancel()
   }
 
-  /**
-   * Notes how far each receiving site has got. A synchronizer of an earlier release reports no receivers, so its
-   * request only shows that it is running.
-   */
+  /** Notes how far each receiving site has got. */
   #recordReceiverProgress(link: Link, { receivers }: FeedRequest): void {
     const { replicator, clock } = this.#ports
     for (const { id } of link.receivers) {

@@ -156,7 +156,7 @@ export class PendingRequests {
       if (grants?.allow(May.read, encodedRecords.bytes, keyStart, encodedRecords.length) === false)
         encodedRecords.length = recordStart
       else {
-        writeCurrentEntry(engine, record, encodedRecords, op.clientVersion)
+        writeCurrentEntry(engine, record, encodedRecords)
         count++
       }
     }

@@ -122,7 +122,7 @@ export class PendingWrites {
     const current = entry ?? (isRecordVisible ? record : undefined)
     if (!conditionHolds(engine, op, current)) {
       this.#scratch.clear()
-      writeCurrentEntry(engine, current, this.#scratch, op.clientVersion)
+      writeCurrentEntry(engine, current, this.#scratch)
       outcome.status = Status.conditionFailed
       outcome.payload = this.#scratch.toBytes()
       outcome.markReadOnlyAt(replica.lastSequence)

@@ -22,7 +22,7 @@ import type { CallerAccess } from '../../server/caller-access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import { unknownRegion } from '../../server/replica-access.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
-import { Opcode, type Operation, RECORD_VERSION, TTL_MS_MAX, tagViews } from '../../wire/operations.ts'
+import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../../wire/operations.ts'
 import { AskedLists } from '../../wire/searches.ts'
 import { ANNOUNCEMENT, type Announcement, decode } from '../../wire/site-requests.ts'
 import type { FillLeases } from '../loading/fill-leases.ts'
@@ -95,7 +95,7 @@ export class SearchRequests {
       )
       return
     }
-    if (op.clientVersion >= RECORD_VERSION) request.outcome.invalidationStamp = 0
+    request.outcome.invalidationStamp = 0
     const announcement =
       op.opcode === Opcode.invalidateAnnounced
         ? decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))

@@ -3,7 +3,7 @@
  * link, or the reason why a start or a rebalance waits. This module reports them to other nodes on request, and gathers
  * the reports of the other nodes (R163, R164).
  *
- * Nothing is sent until somebody asks. Nodes of earlier releases do not know the call, and are left out.
+ * Nothing is sent until somebody asks.
  */
 
 import type { Topic } from '../../control/node-calls.ts'

@@ -13,7 +13,6 @@ import { siteLinks } from '../../observability/cluster/site-links.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import { starvedGroup } from '../../topology/placement/groups.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { UNREPORTED_VERSION } from '../../wire/release.ts'
 import type { AdminApi, AlertMessage } from '../../wire/services/admin.ts'
 import {
   type DashboardRoutes,
@@ -114,7 +113,7 @@ export class ClusterViews {
           silence: silences.get(view.nodeId),
           load,
           url,
-          version: releaseOf(summaries.answers.get(view.nodeId)),
+          version: summaries.answers.get(view.nodeId)?.reply?.version,
         }
       })
       .sort((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
@@ -270,7 +269,7 @@ export class ClusterViews {
   #silenceOf(topology: Topology, nodeId: string, answer: Answer<unknown> | undefined): Silence | undefined {
     if (answer?.error === undefined) return undefined
     if (answer.error.code === 'TIMEOUT') return 'stalled'
-    // Any other error was sent by the node, for example by an older release, so the node is not silent.
+    // Any other error was sent by the node, so the node is not silent.
     if (answer.error.code !== 'UNAVAILABLE') return undefined
     const { control } = this.#node
     const nodeIndex = topology.nodes.findIndex((node) => node.nodeId === nodeId && node.state !== 'gone')
@@ -278,9 +277,4 @@ export class ClusterViews {
     const isRefused = control.isProvenDead(nodeIndex) || /refused/i.test(reason)
     return topology.nodes[nodeIndex]?.state === 'failed' && !isRefused ? 'stalled' : 'unreachable'
   }
-}
-
-function releaseOf(answer: Answer<Reports['summary']> | undefined): string | undefined {
-  if (answer?.reply !== undefined) return answer.reply.version ?? UNREPORTED_VERSION
-  return answer?.error?.code === 'UNSUPPORTED' ? UNREPORTED_VERSION : undefined
 }

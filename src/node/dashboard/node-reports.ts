@@ -18,8 +18,8 @@ import { type Failures, failuresIn } from './failures.ts'
 import { LoadHistory, type PackedHistory, type RegionCounts, sumLoads } from './load-history.ts'
 
 export interface Summary extends Failures {
-  /** The node's release. Releases before 1.0.0 do not send it. */
-  readonly version?: string
+  /** The node's release. */
+  readonly version: string
   readonly url: string | undefined
   readonly load: NodeLoad
   readonly regions: readonly { readonly name: string; readonly entries: number; readonly load: RegionLoad }[]
@@ -53,7 +53,7 @@ export interface ReportRequest {
 const isRows = <Row>(shape: Partial<is.Shape<NoInfer<Row>>> = {}) => is.listOf(is.recordWith<Row>(shape))
 const REPLIES: { readonly [Report in keyof Reports]: is.Shape<Reports[Report]> } = {
   summary: {
-    version: is.optional(is.text),
+    version: is.text,
     url: is.optional(is.text),
     load: is.recordWith({}),
     regions: isRows({ name: is.text, load: is.recordWith({}) }),

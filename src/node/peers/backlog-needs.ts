@@ -3,7 +3,7 @@
  * failover it has to supply their followers and watches, of which it knows nothing itself.
  *
  * A node asks only while it is over half full and receives writes. A missing answer counts as a need, so nothing is lent
- * beside a node that hangs or runs an older release.
+ * beside a node that hangs.
  */
 
 import { CacheError } from '../../kernel/errors.ts'

@@ -20,13 +20,13 @@ export function copyOf(spares: SpareCopies, partition: number): CopyPosition | n
  */
 export function copiesModule(node: NodeContext): NodeModule {
   const start = (): void => {
-    node.control.calls.serve(COPIES_TOPIC, async ({ from, to, withStops }) => {
+    node.control.calls.serve(COPIES_TOPIC, async ({ from, to }) => {
       const { incarnation, dataPlane } = node
       const copies = dataPlane?.topology.partitions.slice(from, to).flatMap((_, i) => {
         const copy = dataPlane.replicator.spares.copyOf(from + i)
         if (copy === undefined) return []
         const { epoch, sequence, stop } = copy
-        const stoppedBy = withStops && stop && { incarnation: stop.incarnation, members: stop.members }
+        const stoppedBy = stop && { incarnation: stop.incarnation, members: stop.members }
         return { partition: from + i, epoch, sequence, ...(stoppedBy && { stoppedBy }) }
       })
       return { incarnation, copies: copies ?? [] }

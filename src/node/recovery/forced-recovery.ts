@@ -164,8 +164,6 @@ export class ForcedRecovery implements Partial<AdminApi> {
     } catch (error) {
       const { code } = toCacheError(error)
       if (code === 'UNAVAILABLE' || code === 'TIMEOUT') return undefined
-      if (code === 'UNSUPPORTED')
-        throw new CacheError(code, `${nodeId} runs a release without forced recovery: upgrade it, or stop it`)
       throw error
     }
   }

@@ -111,7 +111,7 @@ export class Relay implements RelayPort, NodeModule {
       tunnel.secondRelay = secondRelay
       if (reach === 'reached') this.#opening.add(tunnel)
       else {
-        const why = reach === 'silent' ? 'is busy or does not answer' : 'runs an earlier release: upgrade it'
+        const why = reach === 'silent' ? 'is busy or does not answer' : 'accepts no relayed connections'
         tunnel.fail(new CacheError('UNAVAILABLE', `${nodeId} cannot relay to ${member.nodeId}, which ${why}`))
       }
       this.#onChange(tunnel)

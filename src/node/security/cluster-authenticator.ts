@@ -3,8 +3,7 @@
  * the ports of the other nodes, it asks those nodes who each caller is.
  *
  * - If no node has ever asked for credentials, the topology has no `callerKey`, and every caller is accepted.
- * - The first answering node that authenticates callers itself decides. Nodes without authentication, and nodes of
- *   earlier releases, are skipped.
+ * - The first answering node that authenticates callers itself decides. Nodes without authentication are skipped.
  * - If no node answers, the caller is refused, and may try again.
  *
  * The identity of a token is cached for 10 s, so that not every unary call causes a call between nodes. Expiry and

@@ -130,7 +130,7 @@ export class HandoffTargets {
       .call(topology.nodes[node]?.nodeId ?? '', OFFER_TOPIC, offer, CALL_OPTIONS)
       .then(
         (reply) => reply.taken,
-        // UNSUPPORTED counts as a refusal: that node runs an earlier release, or has snapshots disabled.
+        // UNSUPPORTED counts as a refusal: that node has snapshots disabled.
         (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? [] : undefined),
       )
     this.#awaitingReply.delete(node)

@@ -25,7 +25,6 @@ import {
 } from '../../control/node-phases.ts'
 import type { FullDataPlane } from '../../features/features.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
@@ -48,15 +47,13 @@ export interface ShutdownHandoffPorts {
   readonly scheduler: Scheduler
   readonly log: Log
   readonly calls: Pick<NodeCalls, 'call'>
-  readonly control: Pick<ControlPlane, 'coordinator' | 'linkTo' | 'propose'>
+  readonly control: Pick<ControlPlane, 'linkTo' | 'propose'>
   readonly liveness: Pick<Liveness, 'verdict'>
 }
 
 interface Peer {
   isCallPending: boolean
   isStopping: boolean
-  /** Whether the peer runs a release that does not support handoff targets. */
-  isEarlierRelease: boolean
   answeredMs: number | undefined
 }
 
@@ -82,8 +79,6 @@ export class ShutdownHandoff {
   readonly #targets: HandoffTargets
   /** The partitions that no node takes. */
   #keptPartitions: ReadonlySet<number> = new Set()
-  /** The id of the coordinator, if its release does not support handoff targets. */
-  #oldReleaseCoordinator: string | undefined
   /** Once this is set, every partition that is not passed on counts as kept. */
   #isHandOverEnded = false
   #isClosed = false
@@ -169,11 +164,7 @@ export class ShutdownHandoff {
     const why = isSupported(this.#plane.topology, 'keptPartitions')
       ? 'the voters have not recorded that in time'
       : 'the cluster waits longer only once all nodes are upgraded'
-    const cause =
-      this.#oldReleaseCoordinator === undefined
-        ? 'no other node has room for them, or can take them with its release and settings'
-        : `${this.#oldReleaseCoordinator} coordinates and runs an earlier release`
-    return `${count} partitions were not handed over, because ${cause}. They do not serve, and lose their entries unless this node is back within 10 s, since ${why}: start it again at once`
+    return `${count} partitions were not handed over, because no other node has room for them, or can take them with its settings. They do not serve, and lose their entries unless this node is back within 10 s, since ${why}: start it again at once`
   }
 
   #step(): void {
@@ -207,20 +198,12 @@ export class ShutdownHandoff {
   #seekTargets(): readonly HandoffTarget[] {
     const { nodes } = this.#plane.topology
     const stays = (node: NodeIndex): boolean => this.#stays(node, this.#begunMs)
-    const { coordinator } = this.#ports.control
-    const isEarlierRelease = nodes.some(
-      ({ nodeId, incarnation, state }) =>
-        nodeId === coordinator && isUp(state) && this.#peers.get(incarnation)?.isEarlierRelease === true,
-    )
-    const eligibleNodes = nodes.flatMap(({ state }, node) =>
-      !isEarlierRelease && state === 'active' && stays(node) ? node : [],
-    )
+    const eligibleNodes = nodes.flatMap(({ state }, node) => (state === 'active' && stays(node) ? node : []))
     const { targets, kept } = this.#targets.findTargets(
       this.#dependentPartitions().filter((partition) => !this.#targets.reachesStayingNode(partition, stays)),
       eligibleNodes,
     )
     this.#keptPartitions = kept
-    this.#oldReleaseCoordinator = isEarlierRelease ? coordinator : undefined
     return targets
   }
 
@@ -267,7 +250,6 @@ export class ShutdownHandoff {
     const peer = this.#peers.get(incarnation) ?? {
       isCallPending: false,
       isStopping: false,
-      isEarlierRelease: false,
       answeredMs: undefined,
     }
     this.#peers.set(incarnation, peer)
@@ -275,14 +257,11 @@ export class ShutdownHandoff {
     peer.isCallPending = true
     try {
       const reply = await calls.call(nodeId, STOPPING_TOPIC, self, { timeoutMs: SILENT_MS })
-      if (reply.incarnation !== undefined && reply.incarnation !== incarnation) return
-      peer.isEarlierRelease = reply.incarnation === undefined
+      if (reply.incarnation !== incarnation) return
       peer.isStopping = reply.isStopping
       peer.answeredMs = clock.monotonicMs()
-    } catch (error) {
-      if (toCacheError(error).code !== 'UNSUPPORTED') return
-      peer.isEarlierRelease = true
-      peer.answeredMs = clock.monotonicMs()
+    } catch {
+      // The next notice repeats the call.
     } finally {
       peer.isCallPending = false
     }

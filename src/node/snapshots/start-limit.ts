@@ -35,9 +35,8 @@ export function watchStartupDisk(limitMs: number, ports: StartLimitPorts, giveUp
   const announceLoading = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
     calls.call(nodeId, LOADING_TOPIC, {}, CALL_OPTIONS).catch(() => {})
     const reply = await calls.call(nodeId, STOPPING_TOPIC, {}, CALL_OPTIONS).catch(() => undefined)
-    // STOPPING without arguments serves as a ping. The reply of an earlier release has no incarnation to compare.
-    if (reply !== undefined && (reply.incarnation ?? incarnation) === incarnation)
-      runningIncarnations.add(incarnation)
+    // STOPPING without arguments serves as a ping.
+    if (reply?.incarnation === incarnation) runningIncarnations.add(incarnation)
     else runningIncarnations.delete(incarnation)
   }
   let lastProgress = progress()

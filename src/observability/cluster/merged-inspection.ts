@@ -52,12 +52,9 @@ export function mergedClients(replies: readonly api.ListClientsReply[]): api.Cli
   )
 }
 
-/**
- * Combines two connections of the same client. If a connection does not state its transport (`path`), `http2` is
- * assumed. Only older releases omit the field, and they support no other transport.
- */
+/** Combines two connections of the same client. */
 export function joinedClient(first: api.ClientMessage, other: api.ClientMessage): api.ClientMessage {
-  const paths = new Set([first.path, other.path].map((path) => path || 'http2'))
+  const paths = new Set([first.path, other.path])
   // Ignore the in-process transport `local` if the client also uses a network transport. A client uses `local` only to
   // reach the node that is embedded in its own process.
   if (paths.size > 1) paths.delete('local')

@@ -7,8 +7,7 @@ import type { Duplex } from 'node:stream'
 import { toCacheError } from '../../kernel/errors.ts'
 import { every, type Timer } from '../../kernel/scheduler.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
-import { REFUSED_VERSION } from '../../wire/frames.ts'
-import { encodeRefused, REASON_VERSION } from '../../wire/refused-commands.ts'
+import { encodeRefused } from '../../wire/refused-commands.ts'
 import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, STOP_MS } from '../limits.ts'
 import { LUA_MISSING, Lua, type LuaPorts } from '../lua/lua.ts'
 import { regionAdvice } from './account.ts'
@@ -190,9 +189,8 @@ export class ProxyCore {
   #reportRefusals(): void {
     const { persistent, reason } = this.#refusals
     if (persistent.length === 0) return
-    for (const { operations, protocolVersion } of this.#accounts.latest?.client.core.router.nodes ?? [])
-      if (protocolVersion >= REFUSED_VERSION)
-        operations.send(encodeRefused(persistent, protocolVersion >= REASON_VERSION ? reason : undefined))
+    for (const { operations } of this.#accounts.latest?.client.core.router.nodes ?? [])
+      operations.send(encodeRefused(persistent, reason))
   }
 
   #addBufferedBytes(bytes: number): void {

@@ -11,14 +11,7 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { specOf } from '../../wire/operation-specs.ts'
-import {
-  ConditionCode,
-  Flag,
-  keepsExpiry,
-  Opcode,
-  type Operation,
-  SITES_VERSION,
-} from '../../wire/operations.ts'
+import { ConditionCode, Flag, keepsExpiry, Opcode, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -168,7 +161,7 @@ export class WriteDecider {
     if (isAdmitted && conditionHolds(this.#parts.engine, op, entry)) return true
     const w = this.#scratch
     w.clear()
-    writeCurrentEntry(this.#parts.engine, entry, w, op.clientVersion)
+    writeCurrentEntry(this.#parts.engine, entry, w)
     outcome.status = Status.conditionFailed
     outcome.payload = w.toBytes()
     outcome.markReadOnlyAt(replica.lastSequence)
@@ -255,7 +248,7 @@ export class WriteDecider {
   #clear(write: Write): void {
     const { replica, op, body, id, outcome, nowMs } = write
     const { engine, applier, features, clearSteps } = this.#parts
-    const isForOtherSitesOnly = (op.flags & Flag.elsewhere) !== 0 && op.clientVersion >= SITES_VERSION
+    const isForOtherSitesOnly = (op.flags & Flag.elsewhere) !== 0
     if (engine.entries(replica.partition) === 0 && !features.logExport.sends(op.regionId)) {
       features.entries.keysCleared(
         replica.partition,

@@ -166,11 +166,11 @@ export interface StatusReply {
   readonly majorityLost: boolean
   /** A message that says why calls fail and what to do. The message is empty if no critical problem is known. */
   readonly problem: string
-  /** The version of ringcache on the node that answered. Nodes older than 1.0.0 leave the field empty. */
+  /** The version of ringcache on the node that answered. */
   readonly version: string
   /**
    * These two fields describe the partition that lacks the most copies. `copies` counts its in-sync copies on nodes
-   * that are up, and `copiesWanted` is the number that it should have. Nodes older than 1.1.0 omit both fields.
+   * that are up, and `copiesWanted` is the number that it should have.
    */
   readonly copies?: number
   readonly copiesWanted?: number
@@ -190,7 +190,7 @@ export interface ProgressMessage {
   readonly etaMs?: number
   /**
    * The number of steps in the current rebalance or repair, as far as this node knows. A step creates a copy of a
-   * partition, hands over a primary role, or removes a copy. Nodes of earlier releases omit the field.
+   * partition, hands over a primary role, or removes a copy.
    */
   readonly stepsTotal?: number
   readonly stepsLeft?: number
@@ -253,7 +253,7 @@ export interface RebalanceReply {
   readonly loads: readonly NodeLoadMessage[]
   /**
    * Whether data is still moving because of the last change to the set of nodes. The field is false if the answering
-   * node did not observe that change. The field is absent for DRY_RUN, and nodes of earlier releases omit it.
+   * node did not observe that change. The field is absent for DRY_RUN.
    */
   readonly changeRunning?: boolean
 }

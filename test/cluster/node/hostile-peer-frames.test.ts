@@ -270,7 +270,7 @@ class PeerFrames {
     const dice = uniform(random)
     if (dice < 0.2) {
       body = encodePeerWelcome({
-        version: 1,
+        version: 13,
         nodeId: one.address === '10.0.0.1:7401' ? 'a' : 'c',
         incarnation: 'aaaaaaaaaaaaaaaa',
         diskId: '',

@@ -1,6 +1,6 @@
 /**
- * Tests the checks of all topics of calls between nodes against samples of the JSON that each release sends. Keep the
- * old samples when a topic changes, and add the new form.
+ * Tests the checks of all topics of calls between nodes against samples of the JSON that this release and its
+ * predecessor send. When a topic changes, keep the predecessor's sample and add the new form.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -107,13 +107,14 @@ const SAMPLES: Record<string, readonly [requests: object[], replies: object[]]> 
   // Releases before 1.0 send only `isStopping`.
   'snapshots.stopping': [
     [{}, { nodeId: 'a', incarnation: 'i', heirs: [[3, 1]] }],
-    [{ isStopping: false }, { isStopping: true, incarnation: 'i' }],
+    [{ isStopping: true, incarnation: 'i' }],
   ],
   subscribers: [[{ leads: [[3, 2]] }], [{ epochs: [1, -1] }]],
 }
 
 const load = { hits: 1, misses: 0, writes: 0, evictions: 0, p99Ms: 0.1, bytes: 9 }
 const summary = {
+  version: '1.5.0',
   load: { perSecond: 1, memoryBytes: 9, limitBytes: 99, pauseMs: 0 },
   regions: [{ name: 'r', entries: 1, load }],
   problems: [{ severity: 'warning', title: 't', advice: 'a', commands: [] }],
@@ -121,9 +122,9 @@ const summary = {
 const families = [{ name: 'ringcache_site_lag_seconds', samples: [{ labels: { region: 'r' }, value: 1 }] }]
 const key = { region: 'r', key: 'k', hidden: false }
 
-/** The replies of the dashboard. Releases before 1.0 send no `version`, and six or seven numbers in each load. */
+/** The replies of the dashboard. */
 const REPORTS: Record<keyof Reports, object[]> = {
-  summary: [summary, { ...summary, version: '1.0.0', url: 'http://a', families, backupCreatedMs: 0 }],
+  summary: [summary, { ...summary, url: 'http://a', families, backupCreatedMs: 0 }],
   history: [{ firstStep: 7, loads: [[[], [1, 0, 0, 0, Number.NaN, 9]]] }],
   hot: [{ nodeId: 'a', keys: [{ ...key, perMinute: 60 }] }],
   big: [{ nodeId: 'a', keys: [{ ...key, bytes: 9 }], searching: false, ageMs: 0 }],

@@ -207,7 +207,7 @@ describe('while the cluster has a majority', () => {
   })
 })
 
-/** Makes all nodes answer that they accept no tunnels, as those of earlier releases do. */
+/** Makes all nodes answer that they accept no tunnels. */
 function refuseRelays(cluster: TestCluster): void {
   for (const { core } of cluster.nodes)
     core?.control.calls.serve({ name: 'reach', request: {}, reply: {} }, () =>

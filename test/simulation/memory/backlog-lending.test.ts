@@ -84,10 +84,10 @@ it('a primary shrinks its backlog only after a stalled follower has caught up', 
   expect(backlogMib()).toEqual([2, 2, 2])
 })
 
-it('nodes keep their whole backlog while another node runs an older release', async () => {
+it('nodes keep their whole backlog while another node refuses to state its need', async () => {
   await start()
   cluster.nodes[0]?.core?.control.calls.serve({ name: 'backlog-needs', request: {}, reply: {} }, () =>
-    Promise.reject(new CacheError('UNSUPPORTED', 'old')),
+    Promise.reject(new CacheError('OVERLOADED', 'busy')),
   )
   await write(35)
   expect(backlogMib().slice(1)).toEqual([8, 8])

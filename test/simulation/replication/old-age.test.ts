@@ -4,7 +4,6 @@
  */
 
 import { expect, it, onTestFinished } from 'vitest'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import {
   Flag,
@@ -79,11 +78,6 @@ it('retries from an expired client session take effect exactly once, in whatever
   const bench = await startBench()
   const client = await bench.client(0)
   const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
-  // The node refuses the first attempt, because it does not know the session's watermark (the counter up to which all
-  // writes are complete). The node can estimate the watermark from the retry's counter, but must first ask whether its
-  // peers support estimated watermarks.
-  expect(await retry(bench, client, 1, 2 ** 40)).toBeNaN()
-  await bench.cluster.time.advance(100)
   const results: number[] = []
   for (const counter of [...counters, ...counters]) results.push(await retry(bench, client, 1, counter))
   expect(results).toEqual([1, 2, 3, 4, 5, 1, 2, 3, 4, 5])
@@ -93,35 +87,8 @@ it('retries from an expired client session take effect exactly once, in whatever
 it('a node accepts a late retry of the first write of an unknown session that has made few writes', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
-  // A node estimates which writes of an unknown session are complete only after asking whether its peers support such
-  // estimates. Make the node ask now, with a retry from another session, so that the checks below run with estimates
-  // enabled.
-  await retry(bench, client, 2, MANY_WRITES)
-  await bench.cluster.time.advance(100)
   const count = await retry(bench, client, 1, 131_071)
   expect((await retry(bench, client, 1, 1)) - count).toBe(1)
-})
-
-it('a retry from an expired session with many writes is refused until all nodes are upgraded', async () => {
-  const bench = await startBench()
-  const { cluster } = bench
-  const client = await bench.client(0)
-  const retryTwice = async () => {
-    await retry(bench, client, 1, MANY_WRITES)
-    await cluster.time.advance(100)
-    return retry(bench, client, 1, MANY_WRITES)
-  }
-  bench
-    .node(2)
-    .core?.control.calls.serve({ name: 'assumed-watermarks', request: {}, reply: {} }, () =>
-      Promise.reject(new CacheError('UNSUPPORTED', 'an older release')),
-    )
-  expect(await retryTwice()).toBeNaN()
-  for (const table of tablesOf(cluster)) expect(table.session(0, 1).watermark).toBe(0)
-  cluster.killNode(bench.node(2))
-  cluster.startNode(bench.node(2))
-  await cluster.time.advance(5000)
-  expect(await retryTwice()).toBe(1)
 })
 
 it('followers accept a log record whose client session has expired on all nodes during an outage', async () => {

@@ -1,7 +1,8 @@
 /**
  * Fake nodes, for tests of how the client handles protocol faults. A test can inspect what arrived, hold answers back,
  * fail them, or replace their bytes. The nodes share their entries and give well-formed answers, but they ignore
- * conditions, tags, glob patterns and operation ids. Features are tested on real nodes (client-on-cluster.ts).
+ * conditions, tags, glob patterns, operation ids and prefixes. Features are tested on real nodes
+ * (client-on-cluster.ts).
  */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -24,10 +25,22 @@ import {
   FrameType,
   finishFrame,
   INLINE_VALUE_BYTES_MAX,
+  PROTOCOL_VERSION_MAX,
 } from '../../../src/wire/frames.ts'
 import { decodeHello, encodeError, encodeWelcome, type Hello } from '../../../src/wire/handshake.ts'
 import type { LoopbackNetwork } from '../../../src/wire/loopback.ts'
-import { Codec, Opcode, Operation, readOperation } from '../../../src/wire/operations.ts'
+import {
+  BEFORE,
+  Codec,
+  FOLLOWS,
+  Opcode,
+  Operation,
+  RECORD,
+  readBefore,
+  readOperation,
+  readRecord,
+  TIMED,
+} from '../../../src/wire/operations.ts'
 import { Status, writeErrorResult, writeResult } from '../../../src/wire/results.ts'
 import type { FrameHandler, FrameStream, StreamService } from '../../../src/wire/transport.ts'
 import { writeEntryMeta } from './entry-meta.ts'
@@ -39,6 +52,8 @@ export interface FakeClusterOptions {
   readonly nodes?: number
   readonly partitions?: number
   readonly creditBytes?: number
+  /** The protocol version that the nodes choose. */
+  readonly version?: number
 }
 
 interface Stored {
@@ -73,6 +88,7 @@ export class FakeCluster {
     this.#network = network
     this.options = {
       nodes: 3,
+      version: PROTOCOL_VERSION_MAX,
       partitions: 16,
       creditBytes: 16 * 1024 * 1024,
       ...options,
@@ -250,7 +266,7 @@ class FakeSession {
     }
     this.#stream.send(
       encodeWelcome({
-        version: 1,
+        version: options.version,
         clusterId: topology.clusterId,
         nodeId: this.#node.nodeId,
         incarnation: this.#node.incarnation ?? topology.nodes[this.#node.index]?.incarnation ?? '',
@@ -276,6 +292,7 @@ class FakeSession {
     let count = 0
     for (; r.remaining > 0; count++) {
       const requestId = (firstId + count) >>> 0
+      skipPrefixes(r, op)
       readOperation(r, op)
       const received = this.#describe(r, requestId, firstIncomplete)
       node.received.push(received)
@@ -317,6 +334,10 @@ class FakeSession {
     if (group === undefined) throw new Error('no group')
     if (op.opcode === Opcode.scan) {
       this.#scan(r, op, requestId, out)
+      return
+    }
+    if (op.opcode === Opcode.findPrefix || op.opcode === Opcode.findPattern) {
+      writeErrorResult(out, requestId, 'UNSUPPORTED', 'a fake node cannot search, so ask each partition')
       return
     }
     if (op.opcode === Opcode.clear) {
@@ -559,5 +580,14 @@ function makeTopology(options: Required<FakeClusterOptions>): Topology {
       unsettled: [],
       recoveredAt: 0,
     })),
+  }
+}
+
+function skipPrefixes(r: ByteReader, op: Operation): void {
+  while ([FOLLOWS, RECORD, BEFORE, TIMED].includes(r.bytes[r.at] ?? 0)) {
+    const prefix = r.uint8()
+    if (prefix === FOLLOWS) r.varint()
+    else if (prefix === RECORD) readRecord(r, op)
+    else if (prefix === BEFORE) readBefore(r, op)
   }
 }

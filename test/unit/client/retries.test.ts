@@ -63,6 +63,13 @@ describe('the retry logic of the client', () => {
     })
   }
 
+  it('refuses a node that chooses a protocol version before 1.5.0, with the upgrade step', async () => {
+    await expect(makeBench({ nodes: 1, version: 12 }).connect()).rejects.toMatchObject({
+      code: 'VERSION_MISMATCH',
+      message: expect.stringContaining('upgrade that node to ringcache 1.5.0 or later'),
+    })
+  })
+
   it('retries a write after OUTCOME_UNKNOWN, and reports OUTCOME_UNKNOWN if no retry succeeds', async () => {
     const { cache, run, failure, cluster } = await openBench({}, { nodes: 1 })
     const node = singleNodeOf(cluster.nodes)

@@ -111,7 +111,7 @@ export function keyIn(partition: number, name: string, regionId = 0): string {
 class Voter {
   constructor(node: LoneNode) {
     const { clusterId } = node.topology
-    const identity = { version: 1, nodeId: 'c', incarnation: INCARNATION_C, diskId: '', clusterId, epoch: 1 }
+    const identity = { version: 13, nodeId: 'c', incarnation: INCARNATION_C, diskId: '', clusterId, epoch: 1 }
     for (const { address, lane, stream } of node.dialed) {
       if (address !== ADDRESS_C || lane !== 'control') continue
       const tell = (message: Uint8Array): void => stream.handler?.frame(message.slice(FRAME_HEADROOM))
@@ -175,7 +175,7 @@ class Peer {
       case FrameType.peerHello: {
         const { clusterId } = this.#node.topology
         const identity = { nodeId: 'c', incarnation: INCARNATION_C, diskId: '', clusterId }
-        tell(encodePeerWelcome({ version: 1, ...identity, epoch: 1 }))
+        tell(encodePeerWelcome({ version: 13, ...identity, epoch: 1 }))
         if (lane === 'operations') tell(encodeResume([{ partition: 0, partitionEpoch: 1, lastSequence: 0 }]))
         return
       }
@@ -314,7 +314,10 @@ export async function recordConversation(
   make: (client: CacheClient, ear: FrameRecorder) => Step[],
   options: ConnectOptions = {},
   region: Partial<RegionRecord> = {},
-  { featureLevel = SUPPORTED_LEVELS.min, version = PROTOCOL_VERSION_MIN } = {},
+  {
+    featureLevel = SUPPORTED_LEVELS.min,
+    version = PROTOCOL_VERSION_MIN,
+  }: { featureLevel?: number; version?: number } = {},
 ): Promise<Sample[]> {
   const { node, topology } = await openNode(1, 2, region, featureLevel)
   const { time, core } = node

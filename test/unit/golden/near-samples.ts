@@ -104,6 +104,6 @@ function clientSamples(notices: readonly Sample[]): Sample[] {
   const body = (message: Uint8Array | undefined): Uint8Array => openFrame(message ?? new Uint8Array(0))
   return [
     { name: 'TOLD', bytes: body(stream.takeAcknowledgement()) },
-    { name: 'USED', bytes: body(stream.takeReport({ regions: [], keys: [] }, 4)) },
+    { name: 'USED', bytes: body(stream.takeReport({ regions: [], keys: [] })) },
   ]
 }

@@ -74,8 +74,8 @@ class Bench {
     return decodePeerHello(new ByteReader(this.last.sent[0] as Uint8Array, 1))
   }
 
-  welcome(nodeId = 'b'): void {
-    const welcome = { version: 1, nodeId, incarnation: 'b'.repeat(16), diskId: '', clusterId: '', epoch: 0 }
+  welcome(nodeId = 'b', version = 13): void {
+    const welcome = { version, nodeId, incarnation: 'b'.repeat(16), diskId: '', clusterId: '', epoch: 0 }
     this.last.handler?.frame(encodePeerWelcome(welcome).slice(FRAME_HEADROOM))
   }
 
@@ -111,6 +111,13 @@ describe('a stream to another node', () => {
     })
     await bench.refuse(1)
     expect(bench.hello.streamNumber).toBe(2)
+  })
+
+  it('refuses a node that chooses a protocol version before 1.5.0, with the upgrade step', () => {
+    const bench = new Bench()
+    bench.welcome('b', 12)
+    expect(bench.stream.peer).toBeUndefined()
+    expect(bench.events).toEqual([expect.stringContaining('upgrade that node to ringcache 1.5.0 or later')])
   })
 
   it('delivers frames only after the welcome and until the stream closes', () => {

@@ -12,7 +12,6 @@ import type { CacheError } from '../../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
 import { FrameType } from '../../../../src/wire/frames.ts'
-import { openBench } from '../../../support/clients/client-on-loopback.ts'
 import { cacheErrorOf } from '../../../support/clients/failures.ts'
 
 let cluster: TestCluster
@@ -316,12 +315,6 @@ describe('publish and subscribe', () => {
     expect(await failure(cache.publish('a', 1, { signal: AbortSignal.abort() }))).toMatchObject({
       code: 'ABORTED',
     })
-  })
-
-  it('fail with UNSUPPORTED on nodes of an earlier release', async () => {
-    const { cache: old, failure: failed } = await openBench()
-    expect(await failed(old.publish('a', 1))).toMatchObject({ code: 'UNSUPPORTED' })
-    expect(await failed(old.subscribe('a'))).toMatchObject({ code: 'UNSUPPORTED' })
   })
 })
 
