@@ -3,6 +3,7 @@
  * every change works on a copy of its own, and one that fails leaves no trace.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec } from '../../wire/operations.ts'
@@ -10,7 +11,7 @@ import { encodeTags, listOfTags } from '../calls/mutation.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { HASH_CODEC, RawValue, rawCounter } from '../codecs/raw-value.ts'
-import { ValueMismatch } from '../codecs/value-format.ts'
+import { type ValueFormat, ValueMismatch } from '../codecs/value-format.ts'
 import type { Entry } from '../operations/entry.ts'
 import { checkRoles, checkSize } from '../operations/set.ts'
 import { parseGraceMs, parseTtlMs } from '../options/client-options.ts'
@@ -111,9 +112,9 @@ export class Draft {
     try {
       refusePromise(value)
       if (verdict === 'skip') return { value: this.#current() }
-      if (verdict === 'store') this.#store(value, wishes)
-      else this.#delete()
-      return { value: verdict === 'store' ? value : undefined }
+      if (verdict === 'store') return { value: this.#store(value, wishes) }
+      this.#delete()
+      return { value: undefined }
     } catch (error) {
       return this.#failed(error)
     }
@@ -129,7 +130,8 @@ export class Draft {
     return unused === undefined ? this.value && decode(this.#calls, this.#key, this.value) : unused.value
   }
 
-  #store(value: unknown, { settings, encryption }: Wishes): void {
+  /** Makes the value that of the draft, and returns it as the region's schema presents it to reads. */
+  #store(value: unknown, { settings, encryption }: Wishes): unknown {
     if (value === undefined)
       throw invalidArgument(
         'the function of update returned nothing: return the new value, context.skip() or context.delete()',
@@ -137,9 +139,13 @@ export class Draft {
     const merged = { ...this.settings, ...settings }
     if (settings.tags !== undefined || settings.roles !== undefined)
       checkTagCount(merged.tags ?? (this.continuesOriginal ? this.original?.tags : undefined), merged.roles)
-    this.value = this.#encode(value, settings, encryption)
+    const encoded = this.#encode(value, settings, encryption)
+    const { format } = this.#calls.region
+    const output = format === undefined ? value : stableOutputOf(format, value)
+    this.value = encoded
     this.settings = merged
     this.isChanged = true
+    return output
   }
 
   /** Returns the stored form of a value, which has the kind of the value that it replaces. */
@@ -160,7 +166,6 @@ export class Draft {
         throw wrongType(
           'the value is a counter, which cannot have tags, accessControl or encryption: leave them out, or replace it with set',
         )
-      region.format?.check(value)
       return rawCounter(value)
     }
     // An encrypted value stays encrypted, whatever the client's default is.
@@ -201,6 +206,27 @@ function checkTagCount(tags: readonly string[] = [], roles: readonly string[] = 
 
 function decode({ core, region }: RegionCalls, key: string, { codec, bytes }: RawValue): unknown {
   return core.values.decode(codec, bytes, 0, bytes.length, false, region, key)
+}
+
+/**
+ * Returns the schema's output for a value. A change gets such an output, and its result is stored as an input. So a
+ * schema that transforms its own output, such as one that multiplies a price, would do so again with each update.
+ * @throws CacheError SERIALIZATION for such a schema, or if the value does not fit
+ */
+function stableOutputOf(format: ValueFormat, value: unknown): unknown {
+  const output = format.check(value)
+  if (isDeepStrictEqual(output, value)) return output
+  try {
+    if (isDeepStrictEqual(format.check(output), output)) return output
+  } catch (error) {
+    // An output that is not a valid input cannot be stored by mistake.
+    if (error instanceof ValueMismatch) return output
+    throw error
+  }
+  throw new CacheError(
+    'SERIALIZATION',
+    'the schema changes its own output, so each update would transform the value again: call update on a region object whose schema has no such transformation',
+  )
 }
 
 /** Throws the error of a failed decoding. A mismatch, which reads treat as a miss, gets advice for `update`. */

@@ -16,6 +16,30 @@ async function open() {
 
 const names = (count: number) => Array.from({ length: count }, (_, at) => `name${at}`)
 
+describe('an update in a region whose schema transforms', () => {
+  it('rejects if the schema would transform its own output again, and keeps the entry', async () => {
+    const { cache, run } = await open()
+    const schema = z.object({ price: z.number().transform((euros) => euros * 100), sold: z.number() })
+    const products = cache.region('default', { schema })
+    await run(products.set('tea', { price: 3, sold: 0 }))
+    const sale = products.update('tea', (tea = { price: 0, sold: 0 }) => ({ ...tea, sold: tea.sold + 1 }))
+    await expect(run(sale)).rejects.toMatchObject({ code: 'SERIALIZATION', outcome: 'none' })
+    expect(await run(products.get('tea'))).toEqual({ price: 300, sold: 0 })
+  })
+
+  it.each([
+    ['normalizes', z.string().trim(), ' tea ', 'tea'],
+    ['adds a default', z.object({ sold: z.number().default(0) }), {}, { sold: 0 }],
+    ['changes the type', z.string().transform(Number), '3', 3],
+  ])('resolves with the value that a read returns if the schema %s', async (_, schema, input, output) => {
+    const { cache, run } = await open()
+    const region = cache.region<unknown>('default', { schema })
+    await run(region.set('k', input))
+    expect(await run(region.update('k', () => input))).toEqual(output)
+    expect(await run(region.get('k'))).toEqual(output)
+  })
+})
+
 describe('an update of a value that the client cannot read', () => {
   const formats: Record<string, RegionOptions<string[]>> = {
     plain: {},
