@@ -1,7 +1,7 @@
 /** The calls that `bench network` and `bench like-for-like` make, on ringcache and on Redis. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { Redis } from 'ioredis'
+import { Redis } from 'ioredis6'
 import { slotOf } from '../../src/kernel/key-table.ts'
 import { connectOf } from '../../test/harness/dist.ts'
 import { type RedisCommand, ReplicatedWrites } from '../peers/clients/replicated-writes.ts'

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Redis } from 'ioredis'
+import { Redis } from 'ioredis6'
 import type { Setup } from './deployment.ts'
 import { HOUR_MS, inBatches, randomValue, repeated, until, untilExpiry, type Works } from './work.ts'
 

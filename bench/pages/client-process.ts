@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
-import { Redis } from 'ioredis'
+import { Redis } from 'ioredis6'
 import { nowMs } from '../../test/harness/monotonic.ts'
 import { serveMethods } from '../../test/harness/remote-process.ts'
 import { connectRingcache } from '../peers/clients/ringcache.ts'

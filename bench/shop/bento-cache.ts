@@ -1,6 +1,6 @@
 /**
  * Implements the shop's cache without ringcache, for comparison. Pages are cached by BentoCache, which uses an
- * in-memory layer, Redis and a Redis message bus. Sessions use connect-redis. The rate limit and the lock use Redis
+ * in-memory layer, Redis and a Redis message bus. Sessions use connect-redis on node-redis. The rate limit and the lock use Redis
  * scripts.
  */
 
@@ -11,7 +11,7 @@ import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis'
 import { RedisStore } from 'connect-redis'
 import { Redis } from 'ioredis'
 import { REQUESTS_PER_MINUTE, type ShopCache } from '../../examples/shop/cache.ts'
-import { WaitingRedis } from './waiting-redis.ts'
+import { openNodeRedis, WaitingRedis } from './waiting-redis.ts'
 
 /**
  * The capacity of BentoCache's in-memory layer, chosen to match a ringcache near cache with 10,000 pages and 64 MB.
@@ -42,6 +42,7 @@ export function openBentoCache(
   const open = (port: number): Redis =>
     isReplicated ? new WaitingRedis(`${connection.host}:${port}`) : new Redis({ ...connection, port })
   const state = open(statePort)
+  const sessions = openNodeRedis(`${connection.host}:${statePort}`, isReplicated)
   const pages = bentostore()
     // Do not set `serialize: false`, which makes BentoCache 1.6.1 fail on entries that came from Redis.
     .useL1Layer(memoryDriver({ maxItems: MEMORY_ITEMS, maxSize: '64mb' }))
@@ -57,7 +58,7 @@ export function openBentoCache(
     timeout: '500ms',
   })
   return {
-    sessions: new RedisStore({ client: state }),
+    sessions: new RedisStore({ client: sessions }),
     page: (key, tags, render) =>
       bento.getOrSet({ key, tags: [...tags], factory: async ({ skip }) => (await render()) ?? skip() }),
     invalidate: (tag) => bento.deleteByTag({ tags: [tag] }),
@@ -76,7 +77,7 @@ export function openBentoCache(
       }
     },
     async close() {
-      await Promise.all([bento.disconnectAll(), state.quit()])
+      await Promise.all([bento.disconnectAll(), state.quit(), sessions.close()])
     },
   }
 }

@@ -1,6 +1,7 @@
-/** An ioredis client whose writes return once a replica has them, for libraries that know nothing of `WAIT`. */
+/** Redis clients whose writes return once a replica has them, for libraries that know nothing of `WAIT`. */
 
 import { type Command, Redis } from 'ioredis'
+import { createClient, type RedisClientType } from 'redis'
 import { ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
 /** The write commands that BentoCache, connect-redis and the shop's scripts use. */
@@ -20,4 +21,24 @@ export class WaitingRedis extends Redis {
     this.#writes.write([command.name, ...(command.args as string[])]).then(command.resolve, command.reject)
     return command.promise
   }
+}
+
+/**
+ * Opens a node-redis client, which connect-redis requires.
+ * @param isReplicated whether each write waits for a replica
+ */
+export function openNodeRedis(address: string, isReplicated: boolean): RedisClientType {
+  const client: RedisClientType = createClient({ url: `redis://${address}` })
+  void client.connect()
+  if (!isReplicated) return client
+  const writes = new ReplicatedWrites(address)
+  client.once('end', () => writes.close())
+  const send = client.sendCommand.bind(client)
+  // Each command of the client passes through `sendCommand`.
+  client.sendCommand = <T>(...[command, options]: Parameters<typeof send>): Promise<T> => {
+    const [name = '', ...args] = command
+    if (!WRITE_COMMANDS.has(String(name).toLowerCase())) return send<T>(command, options)
+    return writes.write([String(name), ...args]) as Promise<T>
+  }
+  return client
 }

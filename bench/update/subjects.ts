@@ -1,6 +1,6 @@
 /** The ways to put an item at the front of a list of 20, which takes 2 kB. */
 
-import { Redis } from 'ioredis'
+import { Redis } from 'ioredis6'
 import { connectOf } from '../../test/harness/dist.ts'
 import { THIS_BUILD } from '../../test/harness/processes.ts'
 

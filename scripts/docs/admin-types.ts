@@ -10,7 +10,7 @@
 
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import protobuf from 'protobufjs'
+import protobuf from 'protobufjs8'
 
 const PROTO = resolve(import.meta.dirname, '../../proto/admin.proto')
 

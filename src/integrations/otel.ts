@@ -7,6 +7,7 @@
 import type * as Otel from '@opentelemetry/api'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { checkType, numberIn, refuseUnknown } from '../kernel/option-checks.ts'
+import { batchSettings, configuredSampler, isSetTo, spanLimits } from './otel/environment.ts'
 import { Spans } from './otel/spans.ts'
 
 /**
@@ -48,9 +49,9 @@ export interface Tracing {
 
 const SET_UP = ['serviceName', 'samplingRate', 'contextPropagation'] as const
 const API = '@opentelemetry/api'
-/** The newest versions of these packages do not fit together. */
-const SDK =
-  '@opentelemetry/api@1.9 @opentelemetry/sdk-trace-node@2 @opentelemetry/resources@2 @opentelemetry/exporter-trace-otlp-http@0.223'
+const SDK = ['api', 'core', 'sdk-trace', 'resources', 'context-async-hooks', 'exporter-trace-otlp-http']
+  .map((name) => `@opentelemetry/${name}`)
+  .join(' ')
 
 /**
  * Starts tracing the calls of all clients in this process, including clients that are already connected. Call this
@@ -84,35 +85,48 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
   const url = options.endpoint === undefined ? undefined : tracesUrl(options.endpoint)
   const [
     sdk,
+    { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator },
+    { AsyncLocalStorageContextManager },
     { defaultResource, detectResources, envDetector, resourceFromAttributes },
     { OTLPTraceExporter },
   ] = await Promise.all([
     // esbuild accepts a missing package only if its own import has a `catch`.
-    import('@opentelemetry/sdk-trace-node').catch(missing(SDK)),
+    import('@opentelemetry/sdk-trace').catch(missing(SDK)),
+    import('@opentelemetry/core').catch(missing(SDK)),
+    import('@opentelemetry/context-async-hooks').catch(missing(SDK)),
     import('@opentelemetry/resources').catch(missing(SDK)),
     import('@opentelemetry/exporter-trace-otlp-http').catch(missing(SDK)),
   ])
   // Check the SDK version at run time. The peer dependencies allow any version, so that an application with an older
   // SDK can still install this package.
   if (typeof resourceFromAttributes !== 'function')
-    throw new CacheError('CONFIGURATION', `endpoint needs version 2 of the OpenTelemetry SDK: update ${SDK}`)
+    throw new CacheError(
+      'CONFIGURATION',
+      `endpoint needs a later version of the OpenTelemetry SDK: update ${SDK}`,
+    )
   const { serviceName, samplingRate, contextPropagation = !isSetTo('OTEL_PROPAGATORS', 'none') } = options
   const named = detectResources({ detectors: [envDetector] }).merge(
     resourceFromAttributes(serviceName === undefined ? {} : { 'service.name': serviceName }),
   )
   if (named.attributes['service.name'] === undefined)
     throw invalidArgument("endpoint needs a serviceName, such as 'shop', or OTEL_SERVICE_NAME")
-  // The SDK takes all settings that are not given here from the OTEL_* environment variables.
-  const provider = new sdk.NodeTracerProvider({
+  const provider = new sdk.TracerProvider({
     resource: defaultResource().merge(named),
-    ...(samplingRate !== undefined && {
-      sampler: new sdk.ParentBasedSampler({ root: new sdk.TraceIdRatioBasedSampler(samplingRate) }),
-    }),
+    sampler:
+      samplingRate === undefined
+        ? configuredSampler(sdk)
+        : new sdk.ParentBasedSampler({ root: new sdk.TraceIdRatioBasedSampler(samplingRate) }),
+    spanLimits: spanLimits(),
     spanProcessors: isSetTo('OTEL_TRACES_EXPORTER', 'none')
       ? []
-      : [new sdk.BatchSpanProcessor(new OTLPTraceExporter(url === undefined ? {} : { url }))],
+      : [
+          new sdk.BatchSpanProcessor({
+            // The exporter reads the variables OTEL_EXPORTER_OTLP_* itself.
+            exporter: new OTLPTraceExporter(url === undefined ? {} : { url }),
+            ...batchSettings(),
+          }),
+        ],
   })
-  // Detect an existing provider with `setGlobalTracerProvider`, because `register` does not report that conflict.
   if (!api.trace.setGlobalTracerProvider(provider)) {
     await provider.shutdown()
     throw new CacheError(
@@ -120,8 +134,11 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
       'OpenTelemetry is set up in this process already: call startTracing() once, and without endpoint to use that set-up',
     )
   }
-  api.trace.disable()
-  provider.register(contextPropagation ? {} : { propagator: null })
+  api.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
+  if (contextPropagation) {
+    const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()]
+    api.propagation.setGlobalPropagator(new CompositePropagator({ propagators }))
+  }
   // Disable only tracing, because the specification requires a disabled SDK to keep propagating the trace context.
   if (isSetTo('OTEL_SDK_DISABLED', 'true')) api.trace.disable()
   return async () => {
@@ -163,14 +180,6 @@ function check(options: TracingOptions): void {
 function hasEndpoint({ endpoint, serviceName }: TracingOptions): boolean {
   const variables = ['OTEL_EXPORTER_OTLP_ENDPOINT', 'OTEL_EXPORTER_OTLP_TRACES_ENDPOINT']
   return endpoint !== undefined || (serviceName !== undefined && variables.some((name) => !isSetTo(name, '')))
-}
-
-/**
- * Compares an environment variable with `value`. As the OpenTelemetry specification requires, case is ignored and an
- * empty variable is equivalent to an unset variable.
- */
-function isSetTo(variable: string, value: string): boolean {
-  return (process.env[variable] ?? '').trim().toLowerCase() === value
 }
 
 function tracesUrl(endpoint: string): string {

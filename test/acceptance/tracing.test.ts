@@ -60,6 +60,9 @@ describe.skipIf(isClientPackage)('tracing', () => {
     [{ OTEL_SDK_DISABLED: 'TRUE' }, BOTH, /^$/],
     [{ OTEL_TRACES_EXPORTER: 'none' }, BOTH, /^$/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, BOTH, /^$/],
+    [{ OTEL_TRACES_SAMPLER: 'parentbased_traceidratio', OTEL_TRACES_SAMPLER_ARG: '0' }, BOTH, /^$/],
+    [{ OTEL_TRACES_SAMPLER: 'traceidratio' }, BOTH, /"get default"/],
+    [{ OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT: '4' }, BOTH, /"stringValue":"defa"/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, { ...BOTH, samplingRate: 1 }, /"get default"/],
   ])(
     'the environment %j and the options %j produce trace data that matches %s',

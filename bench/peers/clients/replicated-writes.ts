@@ -3,7 +3,7 @@
  * same pipeline as the write. WAIT blocks its connection, so each write in flight has its own connection.
  */
 
-import { Redis } from 'ioredis'
+import { Redis } from 'ioredis6'
 
 export type RedisCommand = readonly [name: string, ...args: (string | number | Buffer)[]]
 

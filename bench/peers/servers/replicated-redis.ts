@@ -4,7 +4,7 @@
  */
 
 import { join } from 'node:path'
-import { Redis } from 'ioredis'
+import { Redis } from 'ioredis6'
 import type { ProxyNetwork } from '../../../test/harness/network/proxy-network.ts'
 import { accepts } from '../../../test/harness/processes.ts'
 import type { Servers } from '../peer.ts'

@@ -6,12 +6,14 @@
 import { randomBytes } from 'node:crypto'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { context, propagation, SpanStatusCode, trace } from '@opentelemetry/api'
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
+import { W3CTraceContextPropagator } from '@opentelemetry/core'
 import {
   InMemorySpanExporter,
-  NodeTracerProvider,
   type ReadableSpan,
   SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-node'
+  TracerProvider,
+} from '@opentelemetry/sdk-trace'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type CallMessage, connect, type DataStore } from '../../../src/index.ts'
 import { startTracing, type TracingOptions } from '../../../src/integrations/otel.ts'
@@ -38,7 +40,11 @@ afterAll(() => cluster.close())
  */
 async function traced(options?: TracingOptions): Promise<() => ReadableSpan[]> {
   const exporter = new InMemorySpanExporter()
-  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register()
+  trace.setGlobalTracerProvider(
+    new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }),
+  )
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
+  propagation.setGlobalPropagator(new W3CTraceContextPropagator())
   const tracing = await startTracing(options)
   onTestFinished(async () => {
     await tracing.stop()

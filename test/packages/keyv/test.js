@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Keyv } from 'keyv'
-import { Keyv as Keyv6 } from 'keyv6'
+import { Keyv as Keyv5 } from 'keyv5'
 import { connect } from 'ringcache'
 import { KeyvRingcache } from 'ringcache/keyv'
 
@@ -9,7 +9,7 @@ const { PATIENT, runExample } = await import(
   `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
 )
 
-test('the documented example runs with Keyv 5', async () => {
+test('the documented example runs with Keyv 6', async () => {
   const { example, address, close } = await runExample('Keyv', { exports: ['keyv'] })
   const other = new Keyv({ store: new KeyvRingcache({ nodes: [address], ...PATIENT }), namespace: 'users' })
   assert.deepEqual(await other.get('1'), { name: 'Ada' })
@@ -17,16 +17,16 @@ test('the documented example runs with Keyv 5', async () => {
   await close()
 })
 
-test('the documented example runs with Keyv 6', async () => {
-  const { example, close } = await runExample('Keyv', { exports: ['keyv'], packages: { keyv: 'keyv6' } })
+test('the documented example runs with Keyv 5', async () => {
+  const { example, close } = await runExample('Keyv', { exports: ['keyv'], packages: { keyv: 'keyv5' } })
   assert.equal(await example.keyv.has('1'), true)
   await example.keyv.disconnect()
   await close()
 })
 
 for (const [name, Version, unserialized] of [
-  ['Keyv 5', Keyv, { serialize: undefined, deserialize: undefined }],
-  ['Keyv 6', Keyv6, { serialization: false }],
+  ['Keyv 5', Keyv5, { serialize: undefined, deserialize: undefined }],
+  ['Keyv 6', Keyv, { serialization: false }],
 ]) {
   test(`${name} preserves Date, Set and BigInt values when its serialization is turned off`, async () => {
     const cache = await connect({ embedded: true, timeout: '30s' })
