@@ -43,12 +43,17 @@ export async function listBackups(store: BackupStore, signal?: AbortSignal): Pro
     // Ignore objects that do not belong to a backup.
     if (slash < 0 || !isBackupObject(object.slice(slash + 1))) continue
     const name = object.slice(0, slash)
-    const one = found.get(name) ?? { name, hasManifest: false, bytes: 0, oldestMs: modifiedMs, newestMs: 0 }
+    const one = found.getOrInsertComputed(name, () => ({
+      name,
+      hasManifest: false,
+      bytes: 0,
+      oldestMs: modifiedMs,
+      newestMs: 0,
+    }))
     one.bytes += bytes
     one.oldestMs = Math.min(one.oldestMs, modifiedMs)
     one.newestMs = Math.max(one.newestMs, modifiedMs)
     if (object === manifestName(name)) one.hasManifest = true
-    found.set(name, one)
     if (found.size > BACKUPS_MAX)
       throw new CacheError(
         'OVERLOADED',

@@ -99,9 +99,8 @@ export class PartWorkers {
       if (node === undefined || !isUp(node.state) || asked.has(partition)) continue
       const { nodeId, address } = node
       if (this.#workers.has(nodeId) || (this.#pauses.get(nodeId)?.untilMs ?? 0) > nowMs) continue
-      const work = byNode.get(nodeId) ?? { address, partitions: [] }
+      const work = byNode.getOrInsertComputed(nodeId, () => ({ address, partitions: [] }))
       work.partitions.push(partition)
-      byNode.set(nodeId, work)
     }
     for (const [nodeId, { address, partitions }] of byNode)
       this.#workers.set(nodeId, {

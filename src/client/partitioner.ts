@@ -10,7 +10,6 @@ import type { Cache } from './cache.ts'
 import { CacheClient } from './cache-client.ts'
 import { iteratorError } from './calls/members.ts'
 import type { ClientCore } from './client-core.ts'
-import { groupBy } from './group-by.ts'
 import { listOfEntries } from './operations/many-entries.ts'
 import { MsetResults } from './operations/mset-results.ts'
 import type { ReadOptions, SetOptions, WriteOptions } from './options/client-options.ts'
@@ -131,7 +130,7 @@ function createPartitioner<V>(cache: Cache<V>, partitionKey: (key: string) => st
     keyOf: (item: Item) => string,
     run: (region: Cache<V>, items: Item[]) => Promise<Result>,
   ): Promise<Result[]> => {
-    const itemsByRegion = groupBy(items, (item) => regionOf(keyOf(item)))
+    const itemsByRegion = Map.groupBy(items, (item) => regionOf(keyOf(item)))
     const results = [...itemsByRegion].map(([region, part]) => run(region, part))
     await Promise.allSettled(results)
     return Promise.all(results)

@@ -78,9 +78,7 @@ export class PendingProposals {
         continue
       }
       if (proposal.dueMs > nowMs) continue
-      const list = byAttempt.get(proposal.attempts)
-      if (list === undefined) byAttempt.set(proposal.attempts, [proposal.transform])
-      else list.push(proposal.transform)
+      byAttempt.getOrInsert(proposal.attempts, []).push(proposal.transform)
       const pauseMs = backoffMs(RESEND, proposal.attempts++)
       proposal.dueMs = nowMs + proposal.patienceMs + pauseMs * (1 + uniform(this.#random))
     }

@@ -43,12 +43,10 @@ const SASL_OPTIONS = [
  * Creates a Kafka bus to pass to `synchronizer`. The bus connects only once that synchronizer has been elected as the
  * active instance. Broker failures are reported to the synchronizer's `onError`, and the failed operation is retried.
  *
- * @throws CacheError INVALID_ARGUMENT for a wrong option, or CONFIGURATION on a release of Node.js that the Kafka
- * client does not support
+ * @throws CacheError INVALID_ARGUMENT for a wrong option
  */
 export function kafka(options: KafkaOptions): Bus {
   checkOptions(options)
-  checkRelease(process.versions.node)
   return { open: async (context) => connectTo(await Topic.open(options), context) }
 }
 
@@ -87,14 +85,4 @@ function checkOptions(options: KafkaOptions): void {
   for (const name of ofMechanism)
     if (isPromise(Object(sasl)[name])) throw invalidArgument(`sasl.${name} is a promise: await it`)
   refuseUnknown(sasl, ['mechanism', ...ofMechanism, ...SASL_OPTIONS], 'kafka(): sasl')
-}
-
-function checkRelease(release: string): void {
-  const [major = 0, minor = 0] = release.split('.').map(Number)
-  if (major > 24 || (major === 24 && minor >= 6) || (major === 22 && minor >= 22)) return
-  throw new CacheError(
-    'CONFIGURATION',
-    `ringcache/kafka needs Node.js 22.22 or 24.6 or later, as @platformatic/kafka does, and this is ${release}; ` +
-      'run the synchronizer on a later release, or use the direct bus',
-  )
 }

@@ -2,8 +2,4 @@
 export interface ContextSlot<T> {
   getStore(): T | undefined
   run<R>(value: T, task: () => R): R
-  /**
-   * Stops context propagation until the next `run`. Before Node.js 24, propagation slows every promise in the process.
-   */
-  disable(): void
 }

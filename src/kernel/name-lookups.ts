@@ -44,8 +44,11 @@ export class NameLookups<Result> {
   }
 
   lookUp(request: LookupRequest<Result>): void {
-    const name = this.#names.get(request.name) ?? { requests: [], running: 0, askedMs: 0 }
-    this.#names.set(request.name, name)
+    const name = this.#names.getOrInsertComputed(request.name, () => ({
+      requests: [],
+      running: 0,
+      askedMs: 0,
+    }))
     const isShared = name.requests.length > 0 && this.#clock.monotonicMs() - name.askedMs < OVERDUE_MS
     name.requests = [...name.requests.filter((earlier) => earlier.isWanted()), request]
     if (name.running === 0 || (!isShared && name.running < RUNNING_PER_NAME_MAX)) this.#ask(name, request)

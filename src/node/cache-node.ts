@@ -42,7 +42,13 @@ import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { TransferBudget } from '../kernel/memory/transfer-budget.ts'
-import { checkAwaited, isOptionsObject, isSignalName, refuseUnknown, timeLimitMs } from '../kernel/option-checks.ts'
+import {
+  checkAwaited,
+  isOptionsObject,
+  isSignalName,
+  refuseUnknown,
+  timeLimitMs,
+} from '../kernel/option-checks.ts'
 import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
 import { LAUNCHED_VARIABLE, LAUNCHER_MESSAGES } from '../kernel/start-obstacle.ts'
 import type { DurableStore } from '../kernel/storage/durable-store.ts'
@@ -162,7 +168,7 @@ export class CacheNode implements AsyncDisposable {
   readonly localDialer: () => Dialer
   /** Resolves with the reason when the node cannot continue. Close it then; it may be started again. */
   readonly failed: Promise<CacheError>
-  #resolveFailed: ((error: CacheError) => void) | undefined
+  readonly #failed = Promise.withResolvers<CacheError>()
   #healthTimer: Timer | undefined
   #closing: Promise<void> | undefined
 
@@ -170,9 +176,7 @@ export class CacheNode implements AsyncDisposable {
     this.#core = parts.core
     this.#parts = parts
     this.localDialer = () => localDialer(parts)
-    this.failed = new Promise((resolve) => {
-      this.#resolveFailed = resolve
-    })
+    this.failed = this.#failed.promise
     this.#updateHealth()
   }
 
@@ -315,7 +319,7 @@ export class CacheNode implements AsyncDisposable {
   #updateHealth(): void {
     const { health, readiness } = this.#parts
     const { failure, state } = this.#core
-    if (failure !== undefined) this.#resolveFailed?.(failure)
+    if (failure !== undefined) this.#failed.resolve(failure)
     const { hasMajority } = this.#core.control
     const isAlive = failure === undefined
     health.set(LIVENESS, isAlive)

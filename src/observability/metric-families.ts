@@ -31,8 +31,7 @@ export class Counters {
   readonly #series = new Map<CounterName, Map<string, { labels: Labels; value: number }>>()
 
   add(name: CounterName, labels: Labels = {}, by = 1): void {
-    const series = this.#series.get(name) ?? new Map()
-    this.#series.set(name, series)
+    const series = this.#series.getOrInsertComputed(name, () => new Map())
     let key = JSON.stringify(labels)
     let kept = labels
     if (!series.has(key) && series.size >= SERIES_MAX) {
@@ -56,8 +55,7 @@ export class FamilyBuilder {
   }
 
   add(name: MetricName, added: readonly MetricSample[]): void {
-    const samples = this.#samples.get(name) ?? []
-    this.#samples.set(name, samples)
+    const samples = this.#samples.getOrInsert(name, [])
     samples.push(...added)
   }
 

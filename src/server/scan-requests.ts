@@ -104,8 +104,7 @@ export class ScanRequests {
     const nextHash = op.bucket * BUCKET_HASHES
     // The page counts with its full size, so that a client that reads no answers gets few pages.
     outcome.wait(pattern.length + Math.min(op.bytesMax, SCAN_BYTES_MAX))
-    const pages = this.#queues.get(stream) ?? []
-    this.#queues.set(stream, pages)
+    const pages = this.#queues.getOrInsert(stream, [])
     pages.push({
       op: request,
       outcome,

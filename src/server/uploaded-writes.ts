@@ -12,7 +12,7 @@ import type { LargeValue } from '../engine/engine.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
-import { discardBuffer } from '../kernel/memory/free-buffer.ts'
+import { freeBuffer } from '../kernel/memory/free-buffer.ts'
 import { SPARES } from '../kernel/memory/spare-buffers.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
@@ -133,7 +133,7 @@ export class UploadedWrites {
       bodyWithValue.set(upload, body.length)
       op.valueStart = body.length
       op.valueEnd = bodyWithValue.length
-      discardBuffer(upload.buffer)
+      freeBuffer(upload.buffer)
       this.#ports.write(plane, op, bodyWithValue, requestId, undefined)
       // These operations use their frame only while they run, like their forms without an upload.
       if (op.opcode === Opcode.setUploaded || op.opcode === Opcode.fillUploaded) SPARES.give(spare)

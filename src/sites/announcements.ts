@@ -93,8 +93,7 @@ export class Announcements {
   }
 
   #add(site: number, one: Announced): void {
-    const known: OfSite = this.#sites.get(site) ?? { all: [], lastOfTag: new Map() }
-    this.#sites.set(site, known)
+    const known: OfSite = this.#sites.getOrInsertComputed(site, () => ({ all: [], lastOfTag: new Map() }))
     const { all, lastOfTag } = known
     // Ignore an invalidation that is older than the latest known invalidation from the same site, because it is a
     // duplicate.

@@ -8,7 +8,6 @@ import { CacheClient } from '../client/cache-client.ts'
 import { RegionCalls } from '../client/calls/region-calls.ts'
 import { RegionHandle } from '../client/calls/target.ts'
 import type { ClientCore } from '../client/client-core.ts'
-import { groupBy } from '../client/group-by.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
 import { refuseOtherVersion } from '../client/other-package.ts'
 import { describeSiteOperation, type SiteOperation } from '../client/sites/site-call.ts'
@@ -82,7 +81,7 @@ export class SiteClient {
     const { firstPartition, partitionCount } = this.calls.region.group(router.topology)
     const primaryOf = (item: T): number | undefined =>
       router.topology.partitions[firstPartition + (streamOf(item) % partitionCount)]?.primary
-    return [...groupBy(items, primaryOf).values()]
+    return [...Map.groupBy(items, primaryOf).values()]
   }
 }
 

@@ -187,8 +187,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     const nowMs = this.#client.core.clock.nowMs()
     if (nowMs - (this.#reportedMs.get(code) ?? Number.NEGATIVE_INFINITY) < REPORT_MS) return
     this.#reportedMs.set(code, nowMs)
-    // The promise catches both a synchronous throw of `onError` and the rejection of an async `onError`.
-    new Promise((resolve) => resolve(this.#settings.onError(error))).catch(warn)
+    Promise.try(() => this.#settings.onError(error)).catch(warn)
   }
 
   /**

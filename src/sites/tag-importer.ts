@@ -120,7 +120,7 @@ export class TagImporter {
   add(section: Section, done: () => void): void {
     for (const { name, position } of section.changes) {
       const tag = nameOf(name)
-      if (this.#pending.get(tag)?.push(position) === undefined) this.#pending.set(tag, [position])
+      this.#pending.getOrInsert(tag, []).push(position)
     }
     this.#waiting.push({ section, isDoneEarly: this.#invalidateEarly(section), done })
     if (!this.#isRunning) void this.#run()

@@ -63,8 +63,7 @@ export class ReadAhead implements RecordSource {
   async #chunkFor(key: string): Promise<Chunk> {
     const id = idOfKey(key)
     const start = key.slice(0, key.lastIndexOf('/') + 1)
-    const chunks = this.#chunks.get(id) ?? []
-    this.#chunks.set(id, chunks)
+    const chunks = this.#chunks.getOrInsert(id, [])
     for (;;) {
       const newest = chunks.at(-1)
       let begun: Chunk | undefined

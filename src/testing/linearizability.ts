@@ -63,9 +63,7 @@ export function checkLinearizability(
   let operations = 0
   for (const operation of history) {
     operations++
-    const known = byKey.get(operation.key)
-    if (known === undefined) byKey.set(operation.key, [operation])
-    else known.push(operation)
+    byKey.getOrInsert(operation.key, []).push(operation)
   }
   const violations: Violation[] = []
   const undecided: string[] = []
@@ -140,9 +138,7 @@ class Search {
     for (const operation of sorted) {
       if (operation.outcome !== 'unknown' || operation.op === 'get') continue
       const name = `${operation.op} ${JSON.stringify(operation.input)}`
-      const known = classes.get(name)
-      if (known === undefined) classes.set(name, [operation])
-      else known.push(operation)
+      classes.getOrInsert(name, []).push(operation)
     }
     for (const same of classes.values()) this.#unknowns.push({ operations: same, used: 0 })
   }

@@ -293,12 +293,10 @@ export class TestCluster {
   /** Returns the simulated client machine with this name, and creates it on first use. */
   clientHost(name: string): SimulatedHost {
     checkAwaited({ name })
-    let host = this.#hosts.get(name)
-    if (host === undefined) {
-      host = new SimulatedHost(this.#prefix + String(name), this.time)
-      this.#hosts.set(name, host)
-    }
-    return host
+    return this.#hosts.getOrInsertComputed(
+      name,
+      () => new SimulatedHost(this.#prefix + String(name), this.time),
+    )
   }
 
   /**

@@ -163,9 +163,7 @@ function changeEachPartition<Item extends PartitionAt>(
 ): ChangeOutcome {
   const byPartition = new Map<number, Item[]>()
   for (const item of items) {
-    const list = byPartition.get(item.partition)
-    if (list === undefined) byPartition.set(item.partition, [item])
-    else list.push(item)
+    byPartition.getOrInsert(item.partition, []).push(item)
   }
   const partitions = topology.partitions.slice()
   let applied = 0

@@ -4,7 +4,6 @@
  */
 
 import type { Cache } from '../client/cache.ts'
-import { isWellFormed } from '../client/codecs/plain-value.ts'
 import { wrap } from '../client/loading/wrap.ts'
 
 /**
@@ -33,7 +32,7 @@ export class ReadKeys {
       reads.count++
       return
     }
-    if (typeof key !== 'string' || key === '' || key.length > KEY_LENGTH_MAX || !isWellFormed(key)) return
+    if (typeof key !== 'string' || key === '' || key.length > KEY_LENGTH_MAX || !key.isWellFormed()) return
     // When the map is full, only the most frequently read keys are kept. This frees at least a third of the map, so the
     // costly sorting is rare.
     if (this.#reads.size >= 3 * this.#keysMax) this.#reads = new Map(this.#best())

@@ -99,8 +99,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
       random: new SeededRandom(host === undefined ? systemRandom.uint32() : 1),
       notStored: new Set(),
       report: (error, job) => {
-        // The promise catches both a synchronous throw of `onError` and the rejection of an async `onError`.
-        new Promise((resolve) => resolve(onError(error, job))).catch((thrown: unknown) => warn(thrown, job))
+        Promise.try(onError, error, job).catch((thrown: unknown) => warn(thrown, job))
       },
     }
   }

@@ -85,7 +85,7 @@ describe('TLS', () => {
   const trusting = async (own?: { cert: string; key: string }): Promise<TlsConnector> =>
     new TlsConnector(await authority.files(own))
 
-  it("disables Nagle's algorithm explicitly, because tls.connect of Node.js 20 ignores that option", async () => {
+  it("disables Nagle's algorithm", async () => {
     await listen({})
     const setNoDelay = vi.spyOn(TLSSocket.prototype, 'setNoDelay')
     const connector = new TlsConnector(await authority.files(await authority.node()))

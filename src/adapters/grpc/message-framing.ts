@@ -6,7 +6,7 @@
  * garbage collection.
  */
 
-import { discardBuffer } from '../../kernel/memory/free-buffer.ts'
+import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 
 export const PREFIX_BYTES: number = 5
 
@@ -61,7 +61,7 @@ export class MessageWriter {
     this.heldBytes -= buffer.bytes.length
     const { pool } = buffer
     if (pool !== undefined && pool.free.length < pool.countMax) pool.free.push(buffer)
-    else if (buffer !== this.#own) discardBuffer(buffer.bytes.buffer)
+    else if (buffer !== this.#own) freeBuffer(buffer.bytes.buffer)
   }
 
   /**

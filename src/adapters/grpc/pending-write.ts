@@ -1,9 +1,8 @@
 /**
  * Delays the release of buffers that a destroyed stream of node:http2 has written without a copy.
  *
- * In Node.js 24.24 and 26, such a stream calls all its write callbacks at once, although a full socket still reads from
- * the buffers. If their memory were reused, the peer would receive other bytes inside well-formed frames. Node.js 20
- * and 22 call the callbacks after the write.
+ * In Node.js 26, such a stream calls all its write callbacks at once, although a full socket still reads from the
+ * buffers. If their memory were reused, the peer would receive other bytes inside well-formed frames.
  */
 
 import type { Http2Stream } from 'node:http2'

@@ -10,7 +10,7 @@
  * of the buffer is retained.
  */
 
-import { discardBuffer } from '../../kernel/memory/free-buffer.ts'
+import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 
 export class SpentReads {
   readonly #isAlone: () => boolean
@@ -33,7 +33,7 @@ export class SpentReads {
     this.#current = buffer
     const isKept = this.#isKept
     this.#isKept = false
-    if (!isKept && spent !== undefined && this.#isAlone()) discardBuffer(spent)
+    if (!isKept && spent !== undefined && this.#isAlone()) freeBuffer(spent)
   }
 
   /** Prevents the current read buffer from being freed, because a view of the buffer may still be in use. */

@@ -8,7 +8,7 @@
  *    serving.
  * 3. The process pauses for a full collection only if it is about to exceed its limit.
  *
- * From Node.js 24 on, V8 does not collect the young generation while it marks, so a burst can grow the heap by up to
+ * V8 does not collect the young generation while it marks, so a burst can grow the heap by up to
  * 30 MB in that time. `--no-separate-gc-phases` would prevent that, but a collector in a mode that V8 does not ship is
  * too great a risk for stored data.
  */

@@ -5,7 +5,7 @@
 
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { discardBuffer } from '../../kernel/memory/free-buffer.ts'
+import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 import { IS_NODE } from '../system/runtime.ts'
 
 /**
@@ -15,7 +15,6 @@ import { IS_NODE } from '../system/runtime.ts'
  */
 const HEADROOM_PERCENT = 150
 
-const budget = (bytes: number): string => `--interrupt-budget=${bytes}`
 const calls = (maglev: number, turbofan: number, afterNewType = 500): string =>
   `--invocation-count-for-maglev=${maglev} --invocation-count-for-turbofan=${turbofan} --minimum-invocations-after-ic-update=${afterNewType}`
 
@@ -25,9 +24,6 @@ const calls = (maglev: number, turbofan: number, afterNewType = 500): string =>
  * --print-flag-values`; `--v8-options` may show different values.
  */
 const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting' | 'settled', string>>>> = {
-  20: { standard: budget(67_584), starting: budget(16_000), settled: budget(16_000) },
-  22: { standard: calls(400, 3000), starting: calls(30, 1000), settled: calls(30, 1000) },
-  24: { standard: calls(400, 10_000), starting: calls(30, 1000), settled: calls(30, 250, 100) },
   26: { standard: calls(400, 16_000), starting: calls(30, 1000), settled: calls(30, 250, 100) },
 }
 const IS_MEASURED = Number.parseInt(process.versions.node, 10) in THRESHOLDS
@@ -123,19 +119,17 @@ let mayYoungGenerationGrow: boolean | undefined
 let gc: ((options?: { type: 'minor' }) => void) | undefined
 
 /**
- * Raises V8's own threshold for starting a full collection, so that garbage-limit.ts controls the size of the heap. By
- * default, V8 before Node.js 24 would collect the whole heap for every 8 MiB of new buffers, which takes a tenth to a
- * fifth of the node's time.
+ * Raises V8's own threshold for starting a full collection, so that garbage-limit.ts controls the size of the heap.
  */
 export function sizeHeapForNode(): void {
   if (!IS_NODE) return
   setFlagsFromString(`--heap-growing-percent=${HEADROOM_PERCENT}`)
   // Optimized code assumes that no ArrayBuffer was ever detached, but a node frees buffers that way in a burst. V8 would
   // then discard most of its code, and take up to 50 MB to compile it again just when memory is shortest.
-  discardBuffer(new ArrayBuffer(1))
+  freeBuffer(new ArrayBuffer(1))
   if (!IS_MEASURED) return
-  // Allow only one compilation at a time, because each takes several MiB. Node.js 20 does not have this flag.
-  if (!process.versions.node.startsWith('20.')) setFlagsFromString('--concurrent-turbofan-max-threads=1')
+  // Allow only one compilation at a time, because each takes several MiB.
+  setFlagsFromString('--concurrent-turbofan-max-threads=1')
   mayYoungGenerationGrow = true
   letYoungGenerationGrow(false)
 }

@@ -75,7 +75,6 @@ export class TlsConnector {
       ...(isIP(host) === 0 ? { servername: host } : {}),
       ...(isUsable ? { session: former.ticket } : {}),
     })
-    // Call `setNoDelay` explicitly, because `connect` ignores the option `noDelay` on Node.js 20.
     socket.setNoDelay()
     socket.on('session', (ticket: Buffer) => {
       if (socket.destroyed) return

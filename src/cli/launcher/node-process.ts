@@ -44,7 +44,7 @@ export interface StopLimits {
 
 const MAIN = fileURLToPath(new URL('../main.js', import.meta.url))
 /**
- * Node.js flags that cap V8's young generation, which from Node.js 24 on would otherwise take up to 128 MB of
+ * Node.js flags that cap V8's young generation, which would otherwise take up to 128 MB of
  * `memory.limit`.
  */
 const NODE_FLAGS = ['--max-semi-space-size=16']

@@ -13,7 +13,6 @@ import {
   type RegionRecord,
   type Topology,
 } from '../../topology/topology.ts'
-import { isWellFormed } from '../codecs/plain-value.ts'
 import type { ValueFormat } from '../codecs/value-format.ts'
 
 /**
@@ -138,7 +137,7 @@ export const KEY_BUFFER_BYTES: number = KEY_BYTES_MAX * 4
 /** Checks a key without sending it. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
 export function checkKey(region: RegionHandle, key: string): void {
   const isShort = typeof key === 'string' && key.length * 3 + region.prefixBytes.length <= KEY_BYTES_MAX
-  if (isShort && key.length > 0 && isWellFormed(key)) return
+  if (isShort && key.length > 0 && key.isWellFormed()) return
   writeStoredKey(region, key, new Uint8Array(KEY_BYTES_MAX * 4))
 }
 
@@ -180,7 +179,7 @@ export function writeStoredKey(region: RegionHandle, key: string, buffer: Uint8A
  */
 function encodeHashedKey(key: string, buffer: Uint8Array, prefixEnd: number, prefixBytes: number): number {
   if (prefixBytes + LONG_KEY_HEAD_BYTES + 1 + DIGEST_BYTES > KEY_BYTES_MAX) return 0
-  if (!isWellFormed(key))
+  if (!key.isWellFormed())
     throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} contains an unpaired surrogate`, {
       key,
     })

@@ -11,7 +11,7 @@ import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
 import { type BuiltIn, builtInOf } from './built-ins.ts'
 import { LostGetters } from './lost-getters.ts'
-import { isLeafObject, isNegativeZero, isRegExpMatch, isWellFormed } from './plain-value.ts'
+import { isLeafObject, isNegativeZero, isRegExpMatch } from './plain-value.ts'
 import {
   getterRefusalOf,
   imitationRefusalOf,
@@ -82,7 +82,7 @@ class GraphWriter {
     switch (typeof value) {
       case 'string':
         // Without its native addon, msgpackr drops a leading byte order mark from long strings. A text node keeps it.
-        return isWellFormed(value) && value.charCodeAt(0) !== BYTE_ORDER_MARK
+        return value.isWellFormed() && value.charCodeAt(0) !== BYTE_ORDER_MARK
           ? value
           : this.#addNode(value, parent, pathStep)
       case 'number':

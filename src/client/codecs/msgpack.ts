@@ -15,7 +15,7 @@ import { asBuffer } from './buffers.ts'
 import { readGraph } from './graph-reader.ts'
 import { writeGraph } from './graph-writer.ts'
 import { NOT_PLAIN, PlainReader } from './plain-reader.ts'
-import { isPlain, isWellFormed } from './plain-value.ts'
+import { isPlain } from './plain-value.ts'
 import { NEEDS_GRAPH, NO_BUFFER_SPACE, PlainWriter } from './plain-writer.ts'
 import { releaseIfLarge } from './release.ts'
 
@@ -79,7 +79,7 @@ export class MsgpackCodec {
     const end = this.#plainWriter.writeText(text)
     if (end >= 0) this.#usePlainWriterOutput(end, output)
     if (end !== NO_BUFFER_SPACE) return end >= 0
-    if (!isWellFormed(text)) return false
+    if (!text.isWellFormed()) return false
     output.bytes = Buffer.from(text, 'utf8')
     output.start = 0
     output.end = output.bytes.length

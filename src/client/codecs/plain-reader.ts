@@ -12,7 +12,9 @@
  */
 
 import { type Members, NAMES_MAX, type Shape, Shapes, wordAt } from './shapes.ts'
-import { decodeText, LONG_TEXT_BYTES } from './text.ts'
+
+/** From this length on, a text is decoded without first checking in JavaScript whether it is ASCII. */
+const LONG_TEXT_BYTES = 2048
 
 /** What `read` returns when msgpackr has to read the value. */
 export const NOT_PLAIN: unique symbol = Symbol('not plain')
@@ -154,7 +156,7 @@ export class PlainReader {
     const end = start + byteCount
     if (end > this.#end) throw GIVE_UP
     this.#at = end
-    if (byteCount >= LONG_TEXT_BYTES) return decodeText(bytes, start, end)
+    if (byteCount >= LONG_TEXT_BYTES) return bytes.toString('utf8', start, end)
     let bits = 0
     let at = start
     for (const view = this.#view; at + 4 <= end; at += 4) bits |= view.getInt32(at, true)

@@ -24,12 +24,6 @@ export function isPlain(value: unknown): boolean {
   return isPlainAtDepth(value, 0)
 }
 
-/** Whether the string can be encoded as UTF-8. */
-export function isWellFormed(text: string): boolean {
-  // Node.js 20 has this method, but TypeScript declares it only from ES2024.
-  return (text as string & { isWellFormed(): boolean }).isWellFormed()
-}
-
 /** MessagePack's integers cannot express −0. */
 export function isNegativeZero(value: number): boolean {
   return value === 0 && 1 / value < 0
@@ -38,7 +32,7 @@ export function isNegativeZero(value: number): boolean {
 function isPlainAtDepth(value: unknown, depth: number): boolean {
   switch (typeof value) {
     case 'string':
-      return isWellFormed(value)
+      return value.isWellFormed()
     case 'number':
       return value !== 0 || !isNegativeZero(value)
     case 'object':
@@ -88,7 +82,7 @@ export function isLeafObject(value: object): boolean {
 function hasPlainMembers(value: object, depth: number): boolean {
   const record = value as Record<string, unknown>
   for (const key in record) {
-    if (key === '__proto__' || !isWellFormed(key) || !Object.hasOwn(record, key)) return false
+    if (key === '__proto__' || !key.isWellFormed() || !Object.hasOwn(record, key)) return false
     if (!isPlainAtDepth(record[key], depth + 1)) return false
   }
   return true

@@ -7,14 +7,7 @@
  * NO_BUFFER_SPACE. All values share one buffer.
  */
 
-import {
-  DEPTH_MAX,
-  isLeafObject,
-  isNegativeZero,
-  isRegExpMatch,
-  isWellFormed,
-  PARTS_MAX,
-} from './plain-value.ts'
+import { DEPTH_MAX, isLeafObject, isNegativeZero, isRegExpMatch, PARTS_MAX } from './plain-value.ts'
 import { type Members, type Shape, Shapes } from './shapes.ts'
 import { isArrayPrototype, isRecordPrototype } from './value-form.ts'
 
@@ -206,7 +199,7 @@ export class PlainWriter {
     if (end - start === text.length) return end
     // For a long string, searching the bytes for REPLACEMENT is ten times as fast as checking for lone surrogates.
     const mayHaveLoneSurrogate = text.length < 256 || this.bytes.subarray(start, end).includes(REPLACEMENT)
-    return mayHaveLoneSurrogate && !isWellFormed(text) ? NEEDS_GRAPH : end
+    return mayHaveLoneSurrogate && !text.isWellFormed() ? NEEDS_GRAPH : end
   }
 
   #writeNumber(value: number, at: number): number {

@@ -25,7 +25,6 @@ import { LostGetters } from './lost-getters.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject } from './plain-value.ts'
 import { releaseIfLarge } from './release.ts'
-import { decodeText } from './text.ts'
 import { toBuiltInLeaf } from './value-form.ts'
 import {
   type Mismatch,
@@ -323,7 +322,7 @@ export class ValueCodec implements ByteRange {
       case Codec.msgpack:
         return this.#msgpack.decode(bytes, start, end)
       case Codec.text:
-        return decodeText(asBuffer(bytes), start, end)
+        return asBuffer(bytes).toString('utf8', start, end)
       case Codec.bytes: {
         // Copy bytes that are not owned, because the memory of the frame is reused.
         const view = bytes.subarray(start, end)
@@ -335,7 +334,7 @@ export class ValueCodec implements ByteRange {
           throw new CacheError('SERIALIZATION', 'a counter is not eight bytes long')
         return this.#reader.reset(bytes, start, end).float64()
       case Codec.json:
-        return fromJson(decodeText(asBuffer(bytes), start, end))
+        return fromJson(asBuffer(bytes).toString('utf8', start, end))
       case Codec.custom: {
         // Copy bytes that are not owned, because a serializer may keep referring to them, as `v8.deserialize` does.
         const view = bytes.subarray(start, end)

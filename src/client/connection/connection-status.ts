@@ -114,8 +114,7 @@ export class ConnectionStatus {
       throw invalidArgument(`there is no event ${shown(event)}; there are: ${EVENTS.join(', ')}`)
     if (typeof listener !== 'function')
       throw invalidArgument(`cache.on('${event}', listener) needs a function as listener`)
-    const listeners = this.#listeners.get(event) ?? new Set()
-    this.#listeners.set(event, listeners)
+    const listeners = this.#listeners.getOrInsertComputed(event, () => new Set())
     const registration = { listener: listener as Registration['listener'], removed: false }
     listeners.add(registration)
     if (listeners.size > LISTENER_WARNING_THRESHOLD && !this.#hasWarnedOfLeak) {

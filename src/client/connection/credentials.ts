@@ -135,8 +135,7 @@ export class Credentials {
       failed(new Error(`it did not return within ${FUNCTION_TIMEOUT_MS / 1000} s`)),
     )
     const source = this.#source
-    // Also catches what the function throws before it returns a promise.
-    new Promise<GivenToken>((resolve) => resolve(source())).then((tokenResult) => {
+    Promise.try(source).then((tokenResult) => {
       try {
         const token = this.#parseToken(tokenResult)
         settle(() => this.#onTokenFetched(token))

@@ -20,7 +20,6 @@ export class WaitGraph {
   readonly #asyncContext: ContextSlot<HolderTask>
   /** The function that holds each resource, by the resource's name. */
   readonly #holders = new Map<string, HolderTask>()
-  #runningCount = 0
 
   constructor(slot: ContextSlot<HolderTask>) {
     this.#asyncContext = slot
@@ -30,14 +29,12 @@ export class WaitGraph {
   async run<T>(names: readonly string[], task: () => T | Promise<T>): Promise<T> {
     const work: HolderTask = { names, outer: this.#asyncContext.getStore(), awaitedNames: [], isOver: false }
     for (const name of names) this.#holders.set(name, work)
-    this.#runningCount++
     try {
       return await this.#asyncContext.run(work, task)
     } finally {
       work.isOver = true
       work.outer = undefined
       for (const name of names) if (this.#holders.get(name) === work) this.#holders.delete(name)
-      if (--this.#runningCount === 0) this.#asyncContext.disable()
     }
   }
 

@@ -174,8 +174,10 @@ export class Registration implements SubscriptionState {
       )
         continue
       if (before?.link !== link || before.term !== term) {
-        const continuity = this.#continuities.get(partition) ?? new Continuity(this.#isLive ? 0 : term)
-        this.#continuities.set(partition, continuity)
+        const continuity = this.#continuities.getOrInsertComputed(
+          partition,
+          () => new Continuity(this.#isLive ? 0 : term),
+        )
         if (continuity.registered(link, term, isHeld)) this.#hasGap = true
       }
       const epoch: number = partitions[partition]?.partitionEpoch ?? 0
@@ -194,8 +196,7 @@ export class Registration implements SubscriptionState {
   onTermOpened(link: Link, partition: number, term: number, earlierEpoch: number): void {
     const coverage = this.#coverageByPartition.get(partition)
     const isRegistered = coverage?.link === link && coverage.term === term
-    const continuity = this.#continuities.get(partition) ?? new Continuity(0)
-    this.#continuities.set(partition, continuity)
+    const continuity = this.#continuities.getOrInsertComputed(partition, () => new Continuity(0))
     if (continuity.opened(link, term, earlierEpoch, isRegistered)) this.#hasGap = true
     // Renewing a complete registration only reports the gap, and ends the subscription at the former primary.
     if (this.#isLive && !this.#isRenewing && (this.#hasGap || this.channel !== undefined)) void this.#renew()

@@ -46,11 +46,9 @@ export class SharedQuery<Item, Result> {
 
   #createBatch(): Batch<Item, Result> {
     const { scheduler } = this.#ports
-    let begin = (): void => {}
+    const { promise: begun, resolve: begin } = Promise.withResolvers<void>()
     // Starting from a promise runs the query in the async context of its first caller, and so in that caller's trace.
-    const result = new Promise<void>((resolve) => {
-      begin = resolve
-    }).then(() => this.#run(batch.items))
+    const result = begun.then(() => this.#run(batch.items))
     const waitMs =
       this.#runningQueries > 0
         ? Math.min(WAIT_MS_MAX, this.#runningQueries * WAIT_MS_PER_QUERY)

@@ -32,21 +32,13 @@ export class WriteQueue {
 
   join(key: string): QueuePosition {
     const earlier = this.whenKeyDrained(key)
-    const { left, leave } = createDeparture()
+    const { promise: left, resolve: leave } = Promise.withResolvers<void>()
     const tail: Promise<unknown> = Promise.all([earlier, left]).then(() => {
       if (this.#tailByKey.get(key) === tail) this.#tailByKey.delete(key)
     })
     this.#tailByKey.set(key, tail)
     return { earlier, leave }
   }
-}
-
-function createDeparture(): { readonly left: Promise<void>; leave(): void } {
-  let leave = (): void => {}
-  const left = new Promise<void>((resolve) => {
-    leave = resolve
-  })
-  return { left, leave }
 }
 
 /**

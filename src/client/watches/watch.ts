@@ -17,7 +17,6 @@ import type { Deadline } from '../calls/call.ts'
 import { submitCall } from '../calls/call.ts'
 import { DescribedCall } from '../calls/described-call.ts'
 import type { ClientCore } from '../client-core.ts'
-import { groupBy } from '../group-by.ts'
 import { decodeCursor } from './cursor.ts'
 import { PositionHistory, type PositionSnapshot, type WatchedLogs } from './position-history.ts'
 import { describeWatch, type Section, type WatchedName } from './watch-call.ts'
@@ -262,7 +261,7 @@ export class OpenWatch implements Watch {
   }
 
   #groupByPrimary(partitions: readonly number[]): number[][] {
-    return [...groupBy(partitions, (partition) => this.#core.router.primaryOf(partition)).values()]
+    return [...Map.groupBy(partitions, (partition) => this.#core.router.primaryOf(partition)).values()]
   }
 
   /** One `missed` change stands for all gaps of an answer, because each makes the application read its keys again. */

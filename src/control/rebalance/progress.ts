@@ -58,12 +58,9 @@ export function progressOf(topology: Topology): Progress {
 const REQUIRED_COPIES_CACHE = new WeakMap<RingRecord, number>()
 
 function requiredCopies(ring: RingRecord): number {
-  let copies = REQUIRED_COPIES_CACHE.get(ring)
-  if (copies === undefined) {
-    copies = copiesToMove(ring.previous, ring.previousPlacement, ring.nodes, ring.placement)
-    REQUIRED_COPIES_CACHE.set(ring, copies)
-  }
-  return copies
+  return REQUIRED_COPIES_CACHE.getOrInsertComputed(ring, () =>
+    copiesToMove(ring.previous, ring.previousPlacement, ring.nodes, ring.placement),
+  )
 }
 
 function copiesLacking(

@@ -57,11 +57,10 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
 
   class Handler extends IncrementalCache {
     constructor(context: HandlerContext) {
-      const request = requests.get(context._requestHeaders) ?? {
+      const request = requests.getOrInsertComputed(context._requestHeaders, () => ({
         reads: new Map(),
         beganMs: ports.clock.monotonicMs(),
-      }
-      requests.set(context._requestHeaders, request)
+      }))
       super({
         results,
         ports,

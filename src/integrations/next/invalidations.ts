@@ -7,7 +7,6 @@
  * - If there are too many unconfirmed tags, they are replaced by the tag EVERY_RESULT, which all reads check.
  */
 
-import { groupBy } from '../../client/group-by.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
@@ -79,7 +78,7 @@ export class Invalidations {
   /** Sends the invalidations of the tags, and returns whether the cluster has confirmed them. */
   async #send(tags: readonly string[]): Promise<boolean> {
     const sent = new Map(tags.map((tag) => [tag, this.#unconfirmed.get(tag)]))
-    const byStaleMs = groupBy(sent.keys(), (tag) => sent.get(tag)?.staleMs ?? 0)
+    const byStaleMs = Map.groupBy(sent.keys(), (tag) => sent.get(tag)?.staleMs ?? 0)
     try {
       const cache = await this.#ports.cache()
       for (const [staleMs, group] of byStaleMs) {

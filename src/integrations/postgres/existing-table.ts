@@ -279,8 +279,7 @@ export class ExistingTable<V> implements Table<V> {
       }
     })
     const id = `${isNew}${columns.map(({ number }) => number)}`
-    const group = groups.get(id) ?? { isNew, columns, rows: [] }
-    groups.set(id, group)
+    const group = groups.getOrInsertComputed(id, () => ({ isNew, columns, rows: [] }))
     group.rows.push({ json: `{${[...texts, ...cells]}}` })
   }
 

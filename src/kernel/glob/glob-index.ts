@@ -30,9 +30,8 @@ export class GlobIndex<T> {
     this.#itemsByPattern.set(text, items)
     const countOf = (gram: number): number => this.#patternsByGram.get(gram)?.length ?? 0
     const [gram = EMPTY_GRAM] = gramsOf(pattern).sort((a, b) => countOf(a) - countOf(b))
-    const patterns = this.#patternsByGram.get(gram) ?? []
+    const patterns = this.#patternsByGram.getOrInsert(gram, [])
     patterns.push({ glob: new Glob(pattern), items })
-    this.#patternsByGram.set(gram, patterns)
   }
 
   /** Returns the items of each pattern that matches `key[0..end)`. */

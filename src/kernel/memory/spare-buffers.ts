@@ -4,7 +4,7 @@
  * generation, and a crowd of streams would leave more garbage there than a full node has room for.
  */
 
-import { discardBuffer } from './free-buffer.ts'
+import { freeBuffer } from './free-buffer.ts'
 
 /** A stream keeps a buffer up to this size for itself. */
 export const OWN_BUFFER_BYTES_MAX: number = 4 * 1024
@@ -33,7 +33,7 @@ export class SpareBuffers {
     this.#spares.push(buffer)
     this.#bytes += buffer.length
     while (this.#spares.length > SPARES_MAX || this.#bytes > TOTAL_BYTES_MAX)
-      discardBuffer(this.#remove(0).buffer)
+      freeBuffer(this.#remove(0).buffer)
   }
 
   #remove(at: number): Uint8Array {

@@ -211,9 +211,7 @@ function countsOf(metrics: readonly MetricFamily[]): Map<string, RegionCounts> {
   for (const { name, samples } of metrics)
     for (const sample of samples) {
       const id = `${name} ${sample.labels['region']}`
-      const earlierSamples = samplesByMetricAndRegion.get(id)
-      if (earlierSamples === undefined) samplesByMetricAndRegion.set(id, [sample])
-      else earlierSamples.push(sample)
+      samplesByMetricAndRegion.getOrInsert(id, []).push(sample)
     }
   for (const {
     labels: { region = '' },

@@ -81,7 +81,7 @@ export class HandoffTargets {
       }
       const node = this.#choose(partition, nodesWithRoom)
       if (node === undefined) kept.add(partition)
-      else if (offers.get(node)?.push(partition) === undefined) offers.set(node, [partition])
+      else offers.getOrInsert(node, []).push(partition)
     }
     for (const [node, offered] of offers) void this.#offer(node, offered.slice(0, PARTITIONS_PER_CALL_MAX))
     return { targets: targets.slice(0, PARTITIONS_PER_CALL_MAX), kept }

@@ -183,9 +183,8 @@ class Loader {
         continue
       }
       if (error.code === 'ABORTED' || error.code === 'OVERLOADED') continue
-      const damage = this.#damage.get(id) ?? { partition, error, count: 0 }
+      const damage = this.#damage.getOrInsertComputed(id, () => ({ partition, error, count: 0 }))
       damage.count++
-      this.#damage.set(id, damage)
       if (this.failed < WARNINGS_MAX)
         log.warn('a partition cannot be loaded from a snapshot', {
           partition,

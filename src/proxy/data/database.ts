@@ -7,7 +7,6 @@ import type { Cache } from '../../client/cache.ts'
 import type { CacheClient } from '../../client/cache-client.ts'
 import { RegionCalls } from '../../client/calls/region-calls.ts'
 import { RegionHandle, Target } from '../../client/calls/target.ts'
-import { groupBy } from '../../client/group-by.ts'
 import { createPageFetcher, encodePattern, SCAN_BUCKETS } from '../../client/searches/scan.ts'
 import { PIPELINE_MAX, REPLY_BYTES_MAX, STEP_BYTES } from '../limits.ts'
 import { connectionClosed, crossPartition, replyTooLarge, toReplyError } from '../resp/errors.ts'
@@ -69,7 +68,7 @@ export class Database {
     if (called !== undefined) return called
     const { stepwise } = step
     if (stepwise !== undefined) {
-      const isAcross = groupBy(step.keys, (key) => this.partitionOf([key])).size > 1
+      const isAcross = Map.groupBy(step.keys, (key) => this.partitionOf([key])).size > 1
       return this.#submit([step], undefined, { stepwise, isAcross }).then(([reply = null]) => reply)
     }
     if (step.keys.length > 1) this.partitionOf(step.keys)
@@ -93,7 +92,7 @@ export class Database {
    * @throws WatchFailure, Refusal
    */
   async runTogether(steps: readonly AnyStep[], watched?: Watched, holder?: MemoryHolder): Promise<Reply[]> {
-    const groups = groupBy(steps, ({ keys }) => this.partitionOf(keys))
+    const groups = Map.groupBy(steps, ({ keys }) => this.partitionOf(keys))
     if (watched === undefined) return this.#runGroups(steps, [...groups.values()], holder)
     const partition = this.partitionOf([...watched.keys()])
     const guarded = groups.get(partition) ?? []

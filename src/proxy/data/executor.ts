@@ -8,7 +8,6 @@
  */
 
 import type { Cache } from '../../client/cache.ts'
-import { groupBy } from '../../client/group-by.ts'
 import { quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { backoffMs } from '../../kernel/timing/backoff.ts'
@@ -172,7 +171,7 @@ export class Executor {
    */
   async #keyByKey(job: Job): Promise<void> {
     const replies = new Map<AnyStep, Reply>()
-    const groups = [...groupBy(job.steps, (step) => step.keys[0]).values()]
+    const groups = [...Map.groupBy(job.steps, (step) => step.keys[0]).values()]
     const run = async (steps: AnyStep[]): Promise<void> => {
       const results = await new Promise<Reply[]>((resolve, reject) => {
         void this.execute([{ ...job, steps, resolve, reject }])

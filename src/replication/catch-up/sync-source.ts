@@ -130,8 +130,7 @@ export class SyncSource {
   /** Handles the log position that a learner reports at first, on each new stream and under each new epoch. */
   onLearnerPosition(replica: Replica, learner: FollowerProgress, position: Position): void {
     if (this.#sessions.get(learner)?.isOver === true) this.#removeEndedSessions()
-    const session = this.#sessions.get(learner) ?? new SyncSession(replica, learner)
-    this.#sessions.set(learner, session)
+    const session = this.#sessions.getOrInsertComputed(learner, () => new SyncSession(replica, learner))
     const { phase } = session
     if (phase.kind === 'copying') this.#queue(session, 0)
     // A proposed promotion is valid only in the epoch in which it was made, so it must be proposed again.

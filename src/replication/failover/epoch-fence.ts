@@ -167,8 +167,7 @@ export class EpochFence {
   }
 
   #postpone(receiver: LogReceiver, ask: Ask): void {
-    const postponed = this.#postponed.get(receiver) ?? new Map<number, PostponedAsk>()
-    this.#postponed.set(receiver, postponed)
+    const postponed = this.#postponed.getOrInsertComputed(receiver, () => new Map<number, PostponedAsk>())
     const earlierAsk = postponed.get(ask.partition)
     const isRepeated = earlierAsk?.ask.partitionEpoch === ask.partitionEpoch
     postponed.set(ask.partition, {

@@ -45,8 +45,7 @@ export function placeOnRing(
       zone,
     }))
     const takers = members.map(({ id }) => placeOf.get(id))
-    const ring = rings.get(takers.join()) ?? new ConsistentHashRing(members)
-    rings.set(takers.join(), ring)
+    const ring = rings.getOrInsertComputed(takers.join(), () => new ConsistentHashRing(members))
     const memberOf = new Map(members.map(({ id }, member) => [id, member]))
     const keys = Array.from({ length: partitionCount }, (_, p) => `${name}/${p}`)
     const kept = earlier?.placement

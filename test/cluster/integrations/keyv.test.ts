@@ -77,7 +77,7 @@ describe('KeyvRingcache', () => {
     await keyv.setMany(keys.map((key) => ({ key, value: key })))
     await cache.set('other', 1)
     const found: [string, string][] = []
-    for await (const entry of keyv.iterator?.(undefined) ?? []) found.push(entry as [string, string])
+    for await (const entry of keyv.iterator()) found.push(entry as [string, string])
     expect(new Map(found)).toEqual(new Map(keys.map((key) => [key, key])))
     expect(await keyv.has([...keys, 'none'])).toEqual([...keys.map(() => true), false])
     await keyv.clear()

@@ -25,11 +25,7 @@ const api = Object.assign(
 const ignore = (): void => {}
 const cache = await connect({ ...PATIENT, embedded: { memory: '16mb' } })
 const warn = vi.spyOn(IgnoredArguments.prototype, 'warn')
-const { node } = process.versions
-// `kafka` refuses older releases of Node.js, although it loads its client only when the bus is opened.
-Object.defineProperty(process.versions, 'node', { value: '24.6.0' })
 afterAll(async () => {
-  Object.defineProperty(process.versions, 'node', { value: node })
   warn.mockRestore()
   vi.unstubAllEnvs()
   await cache.close()

@@ -119,7 +119,11 @@ const FEATURES: Readonly<Record<string, Feature>> = {
     away: FAILS,
   },
   'Keyv, as cache-manager and NestJS use it': {
-    open: (cache) => stored(new Keyv({ store: new KeyvRingcache(cache) }).on('error', () => {})),
+    open(cache) {
+      const keyv = new Keyv({ store: new KeyvRingcache(cache) })
+      keyv.on('error', () => {})
+      return stored(keyv)
+    },
     served: 'value',
     away: undefined,
   },

@@ -68,7 +68,7 @@ export const SLOW_FILES: readonly string[] = [
     engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property
     adapters/pem adapters/tls-port adapters/jwt/jwt-verifier client/codecs/shapes engine/policies.property
     security/access.property security/audit-log snapshot/snapshot.property topology/apply-change.property
-    node/piecewise-reply backup/part-writer cli/shown-text client/codecs/text client/codecs/lz4-block
+    node/piecewise-reply backup/part-writer cli/shown-text client/codecs/lz4-block
     adapters/grpc/direct-flow.property kernel/connection-budget.property`,
   ),
   ...testsIn(

@@ -101,7 +101,7 @@ it("unreachable buffers are garbage-collected long before V8's own threshold of 
   expect(peakMib).toBeLessThan(20)
 })
 
-it.runIf(/^v2[0246]\./.test(process.version))(
+it.runIf(/^v26\./.test(process.version))(
   "V8's young generation stays small on a node with little memory",
   () => {
     const youngMib = run(`

@@ -13,7 +13,7 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
     console.log(String(cachedDataVersionTag() !== before))`
   const args = ['--no-warnings', '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-  expect([stdout.trim(), stderr]).toEqual([String(/^v2[0246]\./.test(process.version)), ''])
+  expect([stdout.trim(), stderr]).toEqual([String(/^v26\./.test(process.version)), ''])
 })
 
 it("a topology change, a backup, or an occasional large invalidation beside calls, makes a node temporarily restore V8's default optimization thresholds", () => {
@@ -52,7 +52,7 @@ it("a topology change, a backup, or an occasional large invalidation beside call
     ]))`
   const args = ['--no-warnings', '--input-type=module', '--eval', program]
   const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
-  const isTuned = /^v2[0246]\./.test(process.version)
+  const isTuned = /^v26\./.test(process.version)
   expect(lowered).toEqual([false, isTuned, false, isTuned, isTuned, false, isTuned, false, isTuned, false])
 })
 
@@ -78,21 +78,21 @@ it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly af
   const args = ['--no-warnings', '--no-concurrent-recompilation', '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   expect(stderr).toBe('')
-  expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v2[0246]\./.test(process.version))
+  expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v26\./.test(process.version))
   expect(stdout).toMatch(/completed.*alsoAfter.*TURBOFAN/)
 })
 
 it('V8 keeps its optimized code when a node first frees a buffer', () => {
   const program = `
     import { sizeHeapForNode } from '${FOLDER}/process/v8-tuning.ts'
-    import { discardBuffer } from '${FOLDER}/../kernel/memory/free-buffer.ts'
+    import { freeBuffer } from '${FOLDER}/../kernel/memory/free-buffer.ts'
     sizeHeapForNode()
     const first = (bytes) => bytes[0];
     %PrepareFunctionForOptimization(first);
     first(new Uint8Array(1));
     %OptimizeFunctionOnNextCall(first);
     first(new Uint8Array(1))
-    discardBuffer(new ArrayBuffer(1))
+    freeBuffer(new ArrayBuffer(1))
     first(new Uint8Array(1))
     console.log(String(%ActiveTierIsTurbofan(first)))`
   const args = ['--no-warnings', '--allow-natives-syntax', '--input-type=module', '--eval', program]

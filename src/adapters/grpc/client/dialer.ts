@@ -29,10 +29,7 @@ export class GrpcDialer implements Dialer {
   }
 
   #open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {
-    let ended: () => void
-    const end = new Promise<void>((resolve) => {
-      ended = resolve
-    })
+    const { promise: end, resolve: ended } = Promise.withResolvers<void>()
     const stream = new GrpcClientStream(address, options, handler, this.#settings, (closed) => {
       this.#keepalive.unwatch(closed)
       this.#streams.delete(closed)

@@ -6,7 +6,7 @@
  * buffered here.
  */
 
-import { discardBuffer } from '../../../kernel/memory/free-buffer.ts'
+import { freeBuffer } from '../../../kernel/memory/free-buffer.ts'
 import type { CarrierEvents } from '../carrier.ts'
 import { violation } from './frame-parser.ts'
 import { INITIAL_WINDOW_BYTES } from './frames.ts'
@@ -97,7 +97,7 @@ export class Inflow {
       if (block.start < block.end) continue
       this.#waiting.shift()
       if (spareBlocks.length < SPARE_BLOCKS_MAX) spareBlocks.push(block.bytes)
-      else discardBuffer(block.bytes.buffer)
+      else freeBuffer(block.bytes.buffer)
     }
     this.#checkEnd()
   }

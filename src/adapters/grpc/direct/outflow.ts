@@ -11,7 +11,7 @@
  */
 
 import type { Socket } from 'node:net'
-import { discardBuffer } from '../../../kernel/memory/free-buffer.ts'
+import { freeBuffer } from '../../../kernel/memory/free-buffer.ts'
 import { IS_NODE } from '../../system/runtime.ts'
 import { MessageWriter, PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { tlsPortionBytes, tlsWriters } from '../tls-portions.ts'
@@ -188,7 +188,7 @@ export class Outflow {
     shared[size] = undefined
     this.#keptBytes = kept.byteLength
     this.#socket.write(NOTHING, () => {
-      if (!this.#socket.destroyed) discardBuffer(kept)
+      if (!this.#socket.destroyed) freeBuffer(kept)
       this.#keptBytes = 0
       this.checkDrained()
     })

@@ -9,7 +9,6 @@
 
 import type { Cache } from '../../../client/cache.ts'
 import type { CacheClient } from '../../../client/cache-client.ts'
-import { groupBy } from '../../../client/group-by.ts'
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../../kernel/errors.ts'
 import type { Outbox, OutboxRow } from './outbox.ts'
 
@@ -53,7 +52,7 @@ export async function applyOutboxRows(
   rows: readonly OutboxRow[],
   isRetry: boolean,
 ): Promise<void> {
-  const byRegion = groupBy(rows, ({ region }) => region)
+  const byRegion = Map.groupBy(rows, ({ region }) => region)
   const done: OutboxRow[] = []
   const ends = await Promise.allSettled(
     [...byRegion].map(async ([region, own]) => {
