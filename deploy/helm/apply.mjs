@@ -7,7 +7,7 @@
  *
  * The job finds the changes by comparing with the installed ConfigMap, and with the rules that the cluster has recorded
  * as applied. So it makes up for an earlier job that was cut off, or that Helm gave up on. It uses only
- * commands, because it also has to work with the images of earlier releases.
+ * commands, because it also has to work with the image of the previous release.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -25,7 +25,7 @@ const PLACEHOLDERS = {
 }
 
 const read = (file) => (existsSync(file) ? readFileSync(file, 'utf8') : undefined)
-const { name: release, replicas, probedVersion, variables } = JSON.parse(read('release.json'))
+const { name: release, replicas, variables } = JSON.parse(read('release.json'))
 const wanted = read('cluster.yaml')
 const installed = read(INSTALLED)
 const installedAddresses = installed?.match(/(?<=^ {2}address: ).*/gm).join()
@@ -52,18 +52,10 @@ function ringcache(words, stdio = 'pipe') {
   return { status, stdout, stderr }
 }
 
-function checkImage() {
-  if (probedVersion === '') return
-  const version = ringcache(['--version']).stdout.trim()
-  if (version.localeCompare('1.3', 'en', { numeric: true }) < 0)
-    fail(`the image holds ringcache ${version}, not ${probedVersion}: set image.version=${version}`)
-}
-
 function checkConfiguration() {
   // A comparison of the file with itself reads all of it, but does not contact the cluster.
   const { status, stderr } = ringcache(['cluster', 'apply', '--since', 'cluster.yaml'])
   if (status === 0) return
-  if (/unknown (command|option)/.test(stderr)) return console.log('this image cannot check the configuration')
   const lines = wanted.split('\n')
   const mistakes = stderr
     .trim()
@@ -132,7 +124,7 @@ function checkRoom(nodes) {
     samples.reduce((sum, { labels, value }) => sum + (isWanted(labels) ? value : 0), 0)
   const heldBytes = sumOf(({ kind }) => kind === 'held')
   const roomBytes = sumOf(({ kind, node }) => kind === 'room' && nodes.every(({ nodeId }) => nodeId !== node))
-  // Nodes before 1.4 do not tell their room, so their entries may not fit.
+  // There are no samples if the command has failed.
   if (samples.length > 0 && heldBytes <= roomBytes) return
   const cause = `the entries ${samples.length > 0 ? 'do' : 'may'} not fit into the memory that ${replicas} nodes have now`
   const memoryMiB = (text) => Number(/^memory:\n(?: .*\n)*? {2}limit: (\d+)mb/m.exec(text)?.[1])
@@ -161,7 +153,7 @@ function applyEdits() {
   // The placeholder of an unknown variable would differ from the recorded value, and so count as an edit.
   let result =
     unknown === undefined ? ringcache([...words, '--recorded']) : { stderr: `${unknown} is not set yet` }
-  if (result.status !== 0 && !/unknown (command|option)/.test(result.stderr)) {
+  if (result.status !== 0) {
     // Only the edits of this release can stop it. The plain command succeeds without the cluster if there are none.
     console.log(
       `warning: the rules were not compared with those that the cluster has applied: ${result.stderr.trim()}`,
@@ -194,7 +186,6 @@ function decommission() {
   }
 }
 
-checkImage()
 checkConfiguration()
 if (unknownVariables.length > 0)
   console.log(

@@ -7,7 +7,6 @@ replicas: '' # default: 3, or `replicaCount` if that is higher
 image:
   repository: ''
   tag: '' # default: the chart's appVersion
-  version: '' # the version of ringcache in the image, which decides the startup probe; default: the tag
   pullPolicy: IfNotPresent
   pullSecrets: [] # such as [{ name: registry }]
 

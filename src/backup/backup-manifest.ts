@@ -11,8 +11,8 @@
  * Each JSON file begins with a line that contains its CRC-32, which detects any changed bit.
  *
  * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. Any change that older readers would misread raises
- * FORMAT, including changes to entries and records. New optional fields do not raise it. Each object is written in the
- * lowest format that can hold it, so that older releases can read it.
+ * FORMAT, including changes to entries and records. New optional fields do not raise it. A part has the format of its
+ * snapshot (snapshot/manifest.ts), and the manifest has the highest format of its parts.
  *
  * - Format 2 adds grace periods, and entries that are hidden because one of their tags was invalidated.
  * - Format 3 adds values that are older than the version of their entry.

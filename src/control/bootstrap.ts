@@ -15,7 +15,6 @@ import type { Clock } from '../kernel/clock.ts'
 import type { Epoch, Incarnation, NodeId, RegionId } from '../kernel/ids.ts'
 import type { Random } from '../kernel/random.ts'
 import { newClusterId } from '../topology/cluster-id.ts'
-import { isInLevel, levelOfSetting } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
 import { DEFAULT_SETTINGS, REGION_SETTINGS, withSettings } from '../topology/region-settings.ts'
 import { NO_SITES } from '../topology/sites.ts'
@@ -28,7 +27,7 @@ import type {
   VoterRecord,
 } from '../topology/topology.ts'
 import { votersWanted } from '../topology/voters.ts'
-import type { LevelRange } from '../wire/feature-levels.ts'
+import { type LevelRange, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import { highestCommonLevel } from './level-watch.ts'
 import type { BootstrapRegion, NodeOptions } from './node-options.ts'
 
@@ -41,7 +40,7 @@ export type BootstrapEffect =
 export interface Founder {
   readonly incarnation: string
   readonly diskId: string
-  /** The feature levels that the process supports. Undefined means only level 1. */
+  /** The feature levels that the process supports. */
   readonly levels?: LevelRange
 }
 
@@ -160,16 +159,13 @@ export class Bootstrap {
       }
     })
     const level = highestCommonLevel([this.#self, ...this.#connected.values()].map(({ levels }) => levels))
-    const groups = firstGroups(options, level)
+    const groups = firstGroups(options)
     const ring = firstRing(
       nodes.map(({ nodeId, weight, zone }) => ({ nodeId, weight, zone })),
       groups,
     )
     return {
-      clusterId: newClusterId(
-        this.#random,
-        isInLevel(level, 'foundingTime') ? this.#clock.wallMs() : undefined,
-      ),
+      clusterId: newClusterId(this.#random, this.#clock.wallMs()),
       clusterName: options.clusterName,
       epoch: 1 as Epoch,
       hashKey: { low: this.#random.uint32(), high: this.#random.uint32() },
@@ -177,37 +173,30 @@ export class Bootstrap {
       voters: firstVoters(nodes),
       ring,
       groups,
-      regions: options.regions.map((region, i) => firstRegion(region, i as RegionId, level)),
+      regions: options.regions.map((region, i) => firstRegion(region, i as RegionId)),
       nextRegionId: options.regions.length,
       // The ring lists the nodes in the order of `nodes`, so the indexes of its placement are valid node indexes.
       partitions: firstPartitions(ring.placement),
-      ...(level > 1 ? { featureLevel: level } : {}),
+      featureLevel: Math.max(level, SUPPORTED_LEVELS.min),
     }
   }
 }
 
-/** Builds a region of the first topology. A setting that not all founders support gets its default. */
-function firstRegion(configured: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
+function firstRegion(configured: BootstrapRegion, regionId: RegionId): RegionRecord {
   const { name, group = 'default', sites, write } = configured
-  const known = REGION_SETTINGS.filter((setting) => levelOfSetting(configured, setting) <= level)
   return {
     regionId,
     name,
     group,
     ...withSettings(
       DEFAULT_SETTINGS,
-      Object.fromEntries(known.map((setting) => [setting, configured[setting]])),
+      Object.fromEntries(REGION_SETTINGS.map((setting) => [setting, configured[setting]])),
     ),
-    ...(sites !== undefined &&
-      write === undefined &&
-      isInLevel(level, 'sites') && { sites: { ...NO_SITES, ...sites } }),
+    ...(sites !== undefined && write === undefined && { sites: { ...NO_SITES, ...sites } }),
   }
 }
 
-function firstGroups(
-  { groups, replicationFactor, partitionCount }: NodeOptions,
-  level: number,
-): GroupRecord[] {
+function firstGroups({ groups, replicationFactor, partitionCount }: NodeOptions): GroupRecord[] {
   const configured: readonly NewGroup[] = groups ?? [{ name: 'default', replicationFactor, partitionCount }]
   let nextPartition = 0
   return configured.map(({ nodes, ...group }) => {
@@ -216,7 +205,7 @@ function firstGroups(
     return {
       ...group,
       firstPartition,
-      ...(nodes !== undefined && isInLevel(level, 'groupPlacing') && { nodes }),
+      ...(nodes !== undefined && { nodes }),
     }
   })
 }

@@ -31,7 +31,7 @@ import { encodeTopology } from '../topology/codec.ts'
 import { levelOf } from '../topology/feature-levels/features.ts'
 import type { NodeIndex, NodeRecord, Topology } from '../topology/topology.ts'
 import { voterName } from '../topology/voters.ts'
-import { FIRST_LEVEL, type LevelRange, requireLevel } from '../wire/feature-levels.ts'
+import { type LevelRange, requireLevel, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import type { ControlMessage, LoadedPosition } from '../wire/peers/control-frames.ts'
 import type { PeerHello, PeerWelcome } from '../wire/peers/peer-frames.ts'
 import type { Dialer, FrameHandler, FrameStream } from '../wire/transport.ts'
@@ -451,7 +451,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     const { topology } = this.#topologyLog
     if (this.lineage.handlePeerLineage(peer.nodeId, peer.clusterId))
       throw new CacheError('UNAVAILABLE', `a forced recovery has parted this node from ${peer.nodeId}`)
-    if (topology !== undefined) requireLevel(levelOf(topology), peer.levels ?? FIRST_LEVEL, peer.nodeId)
+    if (topology !== undefined) requireLevel(levelOf(topology), peer.levels ?? SUPPORTED_LEVELS, peer.nodeId)
     if (peer.clusterId === '' && isOutsider(peer, topology)) throw noClusterYet(peer)
     if (peer.nodeId !== this.#options.nodeId) return
     // An outdated DNS answer can lead the name of another node to this one. The link has to keep trying.

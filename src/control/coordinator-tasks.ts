@@ -16,7 +16,6 @@
 import type { Clock } from '../kernel/clock.ts'
 import type { Liveness } from '../membership/liveness.ts'
 import type { NodeAt, ProcessName, StartOver, TopologyChange } from '../topology/changes.ts'
-import { isSupported } from '../topology/feature-levels/features.ts'
 import { waitingFor } from '../topology/kept-partitions.ts'
 import { groupOfPartition } from '../topology/placement/groups.ts'
 import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../topology/topology.ts'
@@ -241,10 +240,9 @@ export class CoordinatorTasks {
 /**
  * Finds the failed members that their in-sync sets no longer need (R149). A failed node stays in a set as long as the
  * set would be invalid without it. A later `Settled` change can end that need. The removal is a separate change,
- * because earlier releases apply `Settled` without removing anything, and all nodes must compute the same topology.
+ * because a stored vote for `Settled` must lead to the same topology in every release.
  */
 function removableMembers(topology: Topology): NodeAt[] {
-  if (!isSupported(topology, 'silentRemoved')) return []
   const isNodeUp = (node: NodeIndex): boolean => isUp(topology.nodes[node]?.state)
   return topology.partitions.flatMap((record, partition) => {
     const { inSync, partitionEpoch } = record
@@ -309,7 +307,7 @@ export function chooseStartOver(
   }
   if (best === undefined) return undefined
   const start = { partition, partitionEpoch: record.partitionEpoch, node: best }
-  if (survivors.length > 0 || !isSupported(topology, 'abandonedRanges')) return start
+  if (survivors.length > 0) return start
   const { epoch = 0, sequence = 0 } = positions.logEndOf(topology, partition, best) ?? {}
   return { ...start, from: { epoch, sequence } }
 }

@@ -116,12 +116,6 @@ export class Engine extends EntryReader {
   readonly #regionParts: RegionParts
   /** The regions whose eviction policy is being changed. */
   readonly #changing: Set<Region> = new Set()
-  /**
-   * Whether the engine tracks a value's version separately from its entry's version. Changing only the expiry then
-   * gives the entry a new version, but not the value. The flag is false until all nodes of the cluster support this
-   * feature.
-   */
-  keepsValueVersions = false
   /** Whether a primary may record the time to live of entries. The flag is false until all nodes support that. */
   recordsTtls = false
   /**
@@ -288,7 +282,7 @@ export class Engine extends EntryReader {
     for (const region of p.entries === 0 ? [] : this.catalog.regions) {
       const entries = region.storedEntries(p.slot)
       region.count(sign * entries, sign * region.storedBytes(p.slot))
-      if (primary && entries > 0) region.policy.tookOver?.(this.uses.areReported)
+      if (primary && entries > 0) region.policy.tookOver?.()
     }
     p.tags?.close()
     p.tags = undefined
@@ -374,7 +368,7 @@ export class Engine extends EntryReader {
     versionSequence: number,
     ttlMs = 0,
   ): void {
-    this.#writer.setExpiry(e, expiresAtMs, versionEpoch, versionSequence, ttlMs, this.keepsValueVersions)
+    this.#writer.setExpiry(e, expiresAtMs, versionEpoch, versionSequence, ttlMs)
   }
 
   remove(e: EntryIndex, reason?: RemovalReason): void {

@@ -152,7 +152,6 @@ export class EntryWriter {
     versionEpoch: number,
     versionSequence: number,
     ttlMs: number,
-    keepsValueVersion: boolean,
   ): void {
     invariant(expiresAtMs >= 0 && expiresAtMs <= EXPIRY_MS_MAX, 'an expiry out of range')
     const location = this.#table.location(e)
@@ -160,7 +159,7 @@ export class EntryWriter {
     const at = this.#log.wordOf(location)
     if (expiresAtMs !== 0) this.#table.reserveExpiry(e)
     if (ttlMs !== 0) this.#table.reserveTtl(e)
-    if (keepsValueVersion && this.#table.valueEpoch(e) === 0) {
+    if (this.#table.valueEpoch(e) === 0) {
       this.#table.reserveValueVersion(e)
       this.#table.setValueVersion(e, words[at + RECORD_EPOCH] as number, sequenceOf(words, at))
     }

@@ -179,7 +179,7 @@ export class IndexBuilder {
   #oldestFirst(p: Partition, entries: readonly EntryIndex[]): Uint32Array {
     const { table, reader, catalog, uses } = this.#parts
     const times = entries.map((e) =>
-      uses.areReported && p.lastReadMs > 0 && catalog.regionOf(e).countsUses ? uses.lastMs(e) : 0,
+      p.lastReadMs > 0 && catalog.regionOf(e).countsUses ? uses.lastMs(e) : 0,
     )
     const epochs = new Float64Array(entries.length)
     const sequences = new Float64Array(entries.length)

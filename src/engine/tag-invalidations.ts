@@ -8,8 +8,8 @@
  * - The *history* records when tags were last invalidated, for reads that name additional tags. Such a read treats an
  *   entry created before that time as invalidated, although the entry does not carry the tag. The history has a limited
  *   size. Tags dropped from it count as invalidated at `floorMs`, so a valid entry may be read as a miss, but an
- *   invalidated entry is never returned. Only the INVALIDATE operation, which clients use below feature level 7, adds
- *   to the history. From level 7 on, invalidation stamps replace the history (invalidation-stamps.ts).
+ *   invalidated entry is never returned. Only the operation INVALIDATE adds to the history. Other invalidations use
+ *   stamps instead (invalidation-stamps.ts).
  *
  * All times refer to the partition's clock. All replicas apply the same invalidations in the same order, so they hide
  * the same entries.

@@ -468,9 +468,7 @@ export class Replicator {
         topology,
         [...regionIds].filter((id) => this.#regions.get(id) === undefined),
       )
-    this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
     this.#engine.recordsTtls = isSupported(topology, 'ownTtls')
-    this.#engine.uses.areReported = isSupported(topology, 'useTimes')
     this.shipping.adopt(previous, topology, self)
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.

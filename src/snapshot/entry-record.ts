@@ -24,18 +24,6 @@ export class EntryBatch {
   readonly large: LargeValue[] = []
   largeBytes = 0
   entries = 0
-  /** Whether any added entry had a grace period. `clear` does not reset this flag. */
-  hasGrace = false
-  /**
-   * Whether any added entry has a newer version than its value, as happens when only its expiry is changed. `clear`
-   * does not reset this flag.
-   */
-  hasOlderValues = false
-  /**
-   * Whether any added entry had a write stamp, the number that orders its write relative to tag invalidations. `clear`
-   * does not reset this flag.
-   */
-  hasStamps = false
   /** Whether any added entry had a recorded time to live. `clear` does not reset this flag. */
   hasTtls = false
   readonly #engine: Engine
@@ -61,9 +49,6 @@ export class EntryBatch {
     w.varint(engine.versionEpoch(e))
     w.uint48(engine.versionSequence(e))
     this.#encoder.writeSet(e, w, large?.totalBytes)
-    if (engine.graceMs(e) > 0) this.hasGrace = true
-    if (engine.hasOlderValue(e)) this.hasOlderValues = true
-    if (engine.stamp(e) > 0) this.hasStamps = true
     if (engine.recordedTtlMs(e) > 0) this.hasTtls = true
     this.entries++
     if (large === undefined) return

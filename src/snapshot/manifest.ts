@@ -4,8 +4,9 @@
  * fields.
  *
  * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. Raise FORMAT for any change that older readers would
- * misread, whether in entries, records, keys or entry hashes. A new optional field needs no new format. Each snapshot
- * is written in the lowest format that can hold its content, so that older releases can read it.
+ * misread, whether in entries, records, keys or entry hashes. A new optional field needs no new format. A snapshot
+ * is written in the format of the previous release unless its content needs a newer one, so that a node can return to
+ * that release until the feature level rises.
  *
  * - Format 2 adds grace periods, and entries that are hidden by an invalidated tag.
  * - Format 3 adds entries whose version is newer than their value.
@@ -24,24 +25,8 @@ import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
 export const FORMAT = 7
-/** The snapshot format that adds clear operations in progress. This format cannot store a recorded time to live. */
-export const FORMAT_CLEARS = 6
-/**
- * The snapshot format that adds stamps, the numbers that order writes relative to tag invalidations. This format cannot
- * store a clear operation that is still in progress.
- */
-export const FORMAT_STAMPED = 5
-/** The snapshot format that adds encryption. */
-export const FORMAT_SEALED = 4
-/** The newest snapshot format that does not support encryption. */
-export const FORMAT_UNENCRYPTED = 3
-/**
- * The snapshot format that adds grace periods. This format cannot store an entry whose version is newer than its value,
- * as happens when only the expiry is changed.
- */
-export const FORMAT_GRACE = 2
-/** The oldest snapshot format, which supports neither grace periods nor entries hidden by an invalidated tag. */
-export const FORMAT_PLAIN = 1
+/** The newest format that the previous release reads. No time to live is recorded below feature level 12. */
+export const FORMAT_WITHOUT_TTLS = 6
 /** The oldest format that a node reads. It never rises, because stored data must open in every later release. */
 const FORMAT_MIN = 1
 

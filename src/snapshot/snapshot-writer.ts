@@ -25,12 +25,7 @@ import type { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
   FORMAT,
-  FORMAT_CLEARS,
-  FORMAT_GRACE,
-  FORMAT_PLAIN,
-  FORMAT_SEALED,
-  FORMAT_STAMPED,
-  FORMAT_UNENCRYPTED,
+  FORMAT_WITHOUT_TTLS,
   type PartitionSummary,
   type SkippedPartition,
   type SnapshotManifest,
@@ -141,8 +136,6 @@ export class SnapshotWriter {
   #records = 0
   #stampRecords = 0
   /** Whether any written partition has an invalidated tag whose entries have not been removed yet. */
-  #hidesEntries = false
-  #hasClears = false
   readonly #total: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
 
   constructor(options: SnapshotWriterOptions) {
@@ -312,8 +305,6 @@ export class SnapshotWriter {
   #invalidations(partition: number): string | undefined {
     const invalidations = this.#options.source.engine.tags.invalidations(partition)
     if (invalidations === undefined) return undefined
-    if (invalidations.pending.length > 0) this.#hidesEntries = true
-    if (invalidations.clears.length > 0) this.#hasClears = true
     const w = new ByteWriter()
     invalidations.write(w)
     return Buffer.from(w.toBytes()).toString('base64')
@@ -430,20 +421,10 @@ export class SnapshotWriter {
     return undefined
   }
 
-  /** Returns the lowest snapshot format that can represent the written data. */
-  #format(): number {
-    if (this.#batches.some((batch) => batch.hasTtls)) return FORMAT
-    if (this.#hasClears) return FORMAT_CLEARS
-    if (this.#stampRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT_STAMPED
-    if (this.#options.sealer !== undefined) return FORMAT_SEALED
-    if (this.#batches.some((batch) => batch.hasOlderValues)) return FORMAT_UNENCRYPTED
-    return this.#hidesEntries || this.#batches.some((batch) => batch.hasGrace) ? FORMAT_GRACE : FORMAT_PLAIN
-  }
-
   async #writeManifest(startedMs: number): Promise<SnapshotManifest> {
     const { id, base, clusterId, node, source, clock, sealer } = this.#options
     const manifest: SnapshotManifest = {
-      format: this.#format(),
+      format: this.#batches.some((batch) => batch.hasTtls) ? FORMAT : FORMAT_WITHOUT_TTLS,
       id,
       kind: base === undefined ? 'full' : 'incremental',
       base: base?.newest.id ?? null,

@@ -36,7 +36,7 @@ export interface NodeAt extends PartitionAt {
 export interface StartOver extends NodeAt {
   /**
    * The log position at which the node's copy of the partition ends. The field is undefined if an in-sync replica has
-   * survived, or if the cluster's feature level is below 9.
+   * survived, and in stored votes below feature level 9.
    */
   readonly from?: LogPosition | undefined
 }

@@ -14,14 +14,9 @@ import { type Random, randomHex } from '../kernel/random.ts'
  */
 const MARK = '00000007'
 
-/**
- * Creates a cluster id.
- * @param foundedMs the creation time to embed, or undefined if a founding node runs a release that would ignore that
- * time
- */
-export function newClusterId(random: Random, foundedMs: number | undefined): ClusterId {
+/** @param foundedMs the creation time to embed */
+export function newClusterId(random: Random, foundedMs: number): ClusterId {
   const digits = randomHex(random, 32)
-  if (foundedMs === undefined) return digits as ClusterId
   const time = Math.max(0, Math.floor(foundedMs)).toString(16).padStart(12, '0')
   return `${digits.slice(0, 12)}${time}${MARK}` as ClusterId
 }

@@ -2,9 +2,7 @@
  * Feature levels define which messages the nodes of a cluster may exchange, and what the topology record may hold.
  *
  * The cluster has one level, stored in its topology record (topology/feature-levels/features.ts lists what each level
- * adds). Each node supports a range of levels, and announces that range in PEER_HELLO and PEER_WELCOME. The range
- * follows the fields of protocol version 1, so older releases ignore it. A node that announces no range supports level
- * 1.
+ * adds). Each node supports a range of levels, and announces that range in PEER_HELLO and PEER_WELCOME.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -21,8 +19,6 @@ export interface LevelRange {
  * (consensus/decided-value.ts).
  */
 export const SUPPORTED_LEVELS: LevelRange = { min: 11, max: 12 }
-/** The range assumed for a node that announces no feature levels. */
-export const FIRST_LEVEL: LevelRange = { min: 1, max: 1 }
 
 const LEVEL_MAX = 65_535
 
@@ -37,7 +33,6 @@ export function writeLevels(w: ByteWriter, levels: LevelRange = SUPPORTED_LEVELS
  * @throws CacheError PROTOCOL_ERROR if the range is invalid
  */
 export function readLevels(r: ByteReader): LevelRange {
-  if (r.remaining === 0) return FIRST_LEVEL
   const levels = { min: r.varint(), max: r.varint() }
   if (levels.min < 1 || levels.min > levels.max || levels.max > LEVEL_MAX)
     throw new CacheError('PROTOCOL_ERROR', `feature levels ${levels.min} to ${levels.max}`)

@@ -289,13 +289,8 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
       const values = `image.repository=${REPOSITORY},image.tag=1.5.0,config.replication.partitions=64`
       const notes = await run(`helm install ringcache released/deploy/helm --set ${values} --wait`)
       application = await Application.start(kubernetes, IMAGE, notes, APPLICATION)
-      await expect(run(`${UPGRADE} --set image.version=${VERSION}`)).rejects.toThrow(
-        'set image.version=1.5.0',
-      )
       await application.problemsDuring(async () => {
-        expect(await run(`${UPGRADE} --set image.version= --wait --timeout 10m`)).toContain(
-          'ringcache-2.ringcache.released',
-        )
+        expect(await run(`${UPGRADE} --wait --timeout 10m`)).toContain('ringcache-2.ringcache.released')
         await run('helm test ringcache')
         await run(`${UPGRADE} --set image.tag=${VERSION} --wait --timeout 10m`)
       })

@@ -129,20 +129,6 @@ nodes:
 {{- if $isRedundant }}true{{ end -}}
 {{- end }}
 
-{{/* The version of ringcache in the image. Nothing is rendered if the tag does not tell it. */}}
-{{- define "ringcache.imageVersion" -}}
-{{- $given := .Values.image.version | default .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" -}}
-{{- regexFind "^v?[0-9]{1,2}[.][0-9]{1,3}([.][0-9]{1,3})?($|[-+@])" $given | trimPrefix "v" | trimAll "-+@" -}}
-{{- end }}
-
-{{/* Renders the image's version if that has the route /startupz, and otherwise nothing. */}}
-{{- define "ringcache.probedVersion" -}}
-{{- with include "ringcache.imageVersion" . -}}
-  {{- $parts := splitList "." . -}}
-  {{- if ge (add (mul (atoi (index $parts 0)) 1000) (atoi (index $parts 1))) 1003 }}{{ . }}{{ end -}}
-{{- end -}}
-{{- end }}
-
 {{/* The addresses for applications, separated by commas. They name the Service if the certificate covers it, and otherwise up to three pods. */}}
 {{- define "ringcache.addresses" -}}
 {{- $domain := include "ringcache.domain" . -}}

@@ -27,7 +27,7 @@ data:
   cluster.yaml: |
     {{- regexReplaceAll "zone: ZONE_OF.*" (include "ringcache.clusterYaml" .) "zone: unknown" | nindent 4 }}
   other-values: {{ include "ringcache.otherValues" . | quote }}
-  release.json: {{ dict "name" $name "replicas" (int (include "ringcache.replicas" .)) "probedVersion" (include "ringcache.probedVersion" .) "variables" $variables | toJson | quote }}
+  release.json: {{ dict "name" $name "replicas" (int (include "ringcache.replicas" .)) "variables" $variables | toJson | quote }}
   apply.mjs: |
     {{- .Files.Get "apply.mjs" | nindent 4 }}
 ---

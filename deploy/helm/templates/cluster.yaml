@@ -108,16 +108,9 @@ spec:
           # A pod counts as started only once its replicas are restored, so that an update or an eviction does not take
           # down the next pod too early. The node serves meanwhile, and this probe never causes a restart.
           startupProbe:
-            {{- if include "ringcache.probedVersion" . }}
             httpGet: { path: /startupz, port: http, scheme: HTTPS }
             periodSeconds: 1
             timeoutSeconds: 10
-            {{- else }}
-            exec:
-              command: [sh, -c, 'ringcache health --member --timeout 3s{{ if $isRedundant }} && ringcache cluster safe --timeout 5s{{ end }}']
-            periodSeconds: 5
-            timeoutSeconds: 30
-            {{- end }}
             {{- if $isRedundant }}
             # DNS caches keep the address of a replaced pod for 30 s. With this delay, an update takes that long from the
             # first new pod to the last old one, so that every client always knows the address of a running node.

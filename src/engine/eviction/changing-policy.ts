@@ -43,8 +43,8 @@ export class ChangingPolicy implements EvictionPolicy {
     this.next.inserted(e)
   }
 
-  tookOver(knowsUses: boolean): void {
-    this.next.tookOver?.(knowsUses)
+  tookOver(): void {
+    this.next.tookOver?.()
   }
 
   inherited(entries: readonly EntryIndex[]): void {

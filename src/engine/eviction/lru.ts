@@ -7,8 +7,7 @@ import type { IsUsefulVictim } from './policy.ts'
  * queue in which a read also moves the entry to the end.
  *
  * When this node becomes primary of a partition, it merges the inherited entries with its own by the time of their last
- * use. A primary of an earlier release has reported no reads. Its entries are treated as last used at the takeover, or
- * at the earliest of several takeovers, so that the popular ones have time to be read again.
+ * use.
  *
  * There is one exception. A follower that is short of memory needs this node to evict from the partitions that the
  * follower holds. If the normal victim is outside those partitions, an older inherited entry from within them is
@@ -17,10 +16,8 @@ import type { IsUsefulVictim } from './policy.ts'
 export class LruPolicy extends FifoPolicy {
   /** The last entry of `list` that has not been used since the takeover, or NIL if there is none. */
   #lastBeforeTakeover: EntryIndex = NIL
-  #knowsUses = true
 
-  tookOver(knowsUses: boolean): void {
-    this.#knowsUses = knowsUses
+  tookOver(): void {
     if (this.inheritedEntries.oldest === NIL) this.#lastBeforeTakeover = this.list.last
   }
 
@@ -52,7 +49,6 @@ export class LruPolicy extends FifoPolicy {
   #leastRecent(): EntryIndex {
     const { first } = this.list
     const isFromBeforeTakeover = this.#lastBeforeTakeover !== NIL
-    if (!this.#knowsUses) return (!isFromBeforeTakeover && this.inheritedEntries.oldest) || first
     // An entry that was written long ago has a coarse time, which must not shield the cold entries behind it.
     return isFromBeforeTakeover && this.inheritedEntries.mayPrecede(first) ? first : super.victim()
   }

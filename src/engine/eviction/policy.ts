@@ -20,9 +20,8 @@ export interface EvictionPolicy {
   /**
    * Called when this node becomes primary of a partition that has entries of the region. Those entries are then passed
    * to `inherited` in batches.
-   * @param knowsUses whether the previous primary has reported its reads
    */
-  tookOver?(knowsUses: boolean): void
+  tookOver?(): void
   /**
    * Adds a batch of a partition's existing entries after this node has become its primary. The oldest entry comes
    * first.

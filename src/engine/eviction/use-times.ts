@@ -63,8 +63,6 @@ function toMs(duration: number): number {
 }
 
 export class UseTimes {
-  /** Whether all primaries of the cluster report their reads. Those of earlier releases do not. */
-  areReported = false
   /** Counts the changes of times, so that a stop can tell whether its last snapshot is outdated. */
   changes = 0
   /** Called at the first read of a batch. It must return the monotonic time, and see to it that `endBatch` is called. */

@@ -7,7 +7,6 @@ import { ttlField } from '../../replication/log/own-ttl.ts'
 import { ttlOf, type Write } from '../../replication/primary/admitted-write.ts'
 import type { PrimaryParts } from '../../replication/primary/primary.ts'
 import { findPendingRecord } from '../../replication/state/regions/hidden-regions.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { Codec, Opcode, tagViews } from '../../wire/operations.ts'
 import { withKeptFields } from '../updates/kept-fields.ts'
 import type { FillLeases } from './fill-leases.ts'
@@ -50,10 +49,8 @@ export class Fills {
 
   #store(write: Write, hash: number, freshEntry: EntryIndex | undefined): void {
     const { replica, region, op, nowMs } = write
-    const { decider, engine, topology } = this.#parts
-    // Until all nodes support grace periods, entries get none and end with their time to live.
-    const hasGrace = topology.current === undefined || isSupported(topology.current, 'grace')
-    const fields = decider.keys.fieldsOfSet(write, undefined, hasGrace ? op.graceMs : 0)
+    const { decider, engine } = this.#parts
+    const fields = decider.keys.fieldsOfSet(write, undefined, op.graceMs)
     if (op.token <= 0) {
       const isUpdate = op.turn >= 0 && freshEntry !== undefined
       decider.logSet(

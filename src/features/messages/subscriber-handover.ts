@@ -18,7 +18,6 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import * as is from '../../kernel/shapes.ts'
 import type { Replicator } from '../../replication/replicator.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { Signal } from '../../wire/messages.ts'
 
@@ -103,12 +102,10 @@ export class SubscriberHandover {
 
   leadBegan(replica: Replica, formerPrimary: NodeIndex): void {
     const { replicator, scheduler } = this.#ports
-    const { topology } = replicator
     const lead = new Lead(replica, replica.partitionEpoch)
     this.#leads.set(replica.partition, lead)
-    const nodeId = topology?.nodes[formerPrimary]?.nodeId
-    if (!topology || !isSupported(topology, 'subscriberHandover') || !nodeId || replicator.isHung(nodeId))
-      return
+    const nodeId = replicator.topology?.nodes[formerPrimary]?.nodeId
+    if (!nodeId || replicator.isHung(nodeId)) return
     lead.isHeld = true
     if (this.#toAsk.get(nodeId)?.push(lead) !== undefined) return
     const leads = [lead]

@@ -4,7 +4,9 @@
  * window length. The value of the key has one of two formats:
  *
  *     one     := RATE_LIMIT_MAGIC:u32 algorithm:u8 …                        a LimitState; its window is not known
- *     several := RATE_LIMIT_MAGIC:u32 0xff (windowMs:varint one:blob)*      from feature level 7 on
+ *     several := RATE_LIMIT_MAGIC:u32 0xff (windowMs:varint one:blob)*
+ *
+ * Only `several` is written. A value of the format `one` comes from stored data below feature level 7.
  */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -81,12 +83,7 @@ export class KeyLimits {
     return Math.max(...this.#limits.map(expiryOf))
   }
 
-  /** @param supportsSeveral whether all nodes read the format for several limits. If not, only the latest is written */
-  write(w: ByteWriter, supportsSeveral: boolean): void {
-    if (!supportsSeveral) {
-      this.#limits.at(-1)?.state.write(w)
-      return
-    }
+  write(w: ByteWriter): void {
     w.uint32(RATE_LIMIT_MAGIC)
     w.uint8(SEVERAL_LIMITS_FORMAT)
     const stateBytes = new ByteWriter(64)

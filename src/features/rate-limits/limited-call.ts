@@ -9,7 +9,6 @@ import { writeSetStart } from '../../replication/log/effects.ts'
 import type { GuardDecision } from '../../replication/primary/feature-writes.ts'
 import type { NodeState } from '../../replication/state/node-state.ts'
 import { isReservedForOthers, reservedEntryError } from '../../replication/state/regions/reserved-entries.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { Codec, LimitAlgorithm, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { KeyLimits } from './key-limits.ts'
@@ -21,7 +20,7 @@ import { KeyLimits } from './key-limits.ts'
  * @throws CacheError INVALID_ARGUMENT, WRONG_TYPE
  */
 export function decideLimitedCall(
-  { engine, topology }: Pick<NodeState, 'engine' | 'topology'>,
+  { engine }: Pick<NodeState, 'engine'>,
   partition: number,
   op: Operation,
   body: Uint8Array,
@@ -63,7 +62,7 @@ export function decideLimitedCall(
   }
   writeSetStart(effects, undefined, Number.NaN, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
   scratch.clear()
-  limits.write(scratch, topology.current === undefined || isSupported(topology.current, 'severalLimits'))
+  limits.write(scratch)
   const value = scratch.toBytes()
   effects.blob(value)
   return { isAllowed, stored: { fields, value } }

@@ -6,7 +6,6 @@ import { type AccessTable, PERMISSIONS, ruleFor } from '../../security/access.ts
 import { mistakeIn, mistakeInAll, withoutRule, withRule } from '../../security/access-rules.ts'
 import { ADMIN_ROLE } from '../../security/identity.ts'
 import { hasAppliedRules, isSameRules } from '../../topology/apply-security.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
   type AccessRule,
   APPLIED_VERSIONS_MAX,
@@ -46,11 +45,6 @@ export class AccessAdmin implements Partial<api.AdminApi> {
     await commitChanges(this.#ports.control, (topology) => {
       const expected = (topology.security ?? NO_SECURITY).rules
       if (newRules !== undefined && isSameRules(newRules, expected)) return []
-      if (!isSupported(topology, 'security'))
-        throw new CacheError(
-          'UNSUPPORTED',
-          'access rules can be changed once every node runs a release that supports them: finish the upgrade',
-        )
       // The rules of cluster.yaml apply until the topology has rules of its own, so the change starts from them.
       const currentRules = this.#rules()
       newRules =
@@ -74,11 +68,6 @@ export class AccessAdmin implements Partial<api.AdminApi> {
     let recorded: readonly (readonly AccessRule[])[] = versions
     await commitChanges(this.#ports.control, (topology) => {
       const { security = NO_SECURITY } = topology
-      if (!isSupported(topology, 'appliedRules'))
-        throw new CacheError(
-          'UNSUPPORTED',
-          'rules can be recorded once every node runs 1.4 or later: finish the upgrade',
-        )
       if (versions.length === 0) recorded = security.appliedRules ?? []
       return hasAppliedRules(security, recorded) ? [] : [{ kind: 'AppliedRulesRecorded', versions }]
     })

@@ -2,9 +2,8 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { isSecret } from '../../security/tokens.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { CREDENTIAL_ID_BYTES_MAX, type SecurityChange } from '../../topology/security-record.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type * as api from '../../wire/services/admin.ts'
@@ -49,14 +48,7 @@ export class CredentialsAdmin implements Partial<api.AdminApi> {
   }
 
   async #commit(change: SecurityChange, isDone: (topology: Topology) => boolean): Promise<api.RevokedReply> {
-    await commitChanges(this.#control, (topology) => {
-      if (!isSupported(topology, 'security'))
-        throw new CacheError(
-          'UNSUPPORTED',
-          'credentials can be revoked once every node runs a release that supports revocation: finish the upgrade',
-        )
-      return isDone(topology) ? [] : [change]
-    })
+    await commitChanges(this.#control, (topology) => (isDone(topology) ? [] : [change]))
     return this.listRevoked()
   }
 }

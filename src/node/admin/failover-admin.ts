@@ -4,8 +4,7 @@
  */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
-import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { failoverOf, failoverTarget } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { NodeIndex, NodeRecord, Topology } from '../../topology/topology.ts'
@@ -22,11 +21,6 @@ export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failover
         const failover = failoverOf(topology, topology.nodes.indexOf(node))
         if (action === 'SHOW') return []
         if (action === 'UNDO') return [failover && { kind: 'FailoverEnded', from: node.nodeId }]
-        if (!isSupported(topology, 'failovers'))
-          throw new CacheError(
-            'UNSUPPORTED',
-            'a node can be failed over once every node runs a release that supports it: finish the upgrade',
-          )
         const targetId = requireNode(topology, to).nodeId
         return failover?.to === targetId ? [] : [{ kind: 'FailoverBegun', from: node.nodeId, to: targetId }]
       })

@@ -5,11 +5,10 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
-import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import type { NodeId } from '../../kernel/ids.ts'
 import { integerIn } from '../../kernel/option-checks.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { FACTOR_MAX, GROUP_PARTITIONS, isSamePlacing, placingOf } from '../../topology/placement/groups.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { PARTITIONS_MAX } from '../../topology/record-codec.ts'
@@ -106,15 +105,10 @@ function nodeIdsOf({ nodes }: Topology, names: readonly string[]): NodeId[] {
 }
 
 /**
- * @throws CacheError UNSUPPORTED during an upgrade, INVALID_ARGUMENT if the group has too few nodes for its copies, or
- *   too few copies for the `minInSync` of a region
+ * @throws CacheError INVALID_ARGUMENT if the group has too few nodes for its copies, or too few copies for
+ *   the `minInSync` of a region
  */
 function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): void {
-  if (!isSupported(topology, 'groupPlacing'))
-    throw new CacheError(
-      'UNSUPPORTED',
-      'groups can be created and changed once every node runs a release that supports it: finish the upgrade',
-    )
   const factor = integerIn(placing.replicationFactor, 'factor', 1, FACTOR_MAX)
   const eligibleIds = eligibleNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
   if (eligibleIds.length < factor)

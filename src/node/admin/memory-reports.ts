@@ -3,7 +3,6 @@
 import type { NodeCalls, Topic } from '../../control/node-calls.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import * as is from '../../kernel/shapes.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
@@ -69,7 +68,6 @@ export async function gatherMemoryReports(
   topology: Topology,
 ): Promise<ReadonlyMap<NodeIndex, MemoryReport>> {
   const reports = new Map<NodeIndex, MemoryReport>()
-  if (!isSupported(topology, 'allowances')) return reports
   const fetchReport = async (nodeId: string, node: NodeIndex): Promise<void> => {
     reports.set(node, await calls.call(nodeId, MEMORY_TOPIC, {}, { timeoutMs: TIMEOUT_MS }))
   }

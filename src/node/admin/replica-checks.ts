@@ -9,7 +9,6 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import * as is from '../../kernel/shapes.ts'
 import { HASH_SPACE_SIZE } from '../../replication/catch-up/content-check.ts'
 import type { Difference } from '../../replication/state/replicas/replica-faults.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 import type { VerifyReplicasReply, VerifyReplicasRequest } from '../../wire/services/admin.ts'
 import { REPAIR_ADVICE } from '../../wire/services/admin-inspection.ts'
@@ -119,11 +118,6 @@ export class ReplicaChecks implements NodeModule {
 
   async verifyReplicas(request: VerifyReplicasRequest): Promise<VerifyReplicasReply> {
     const topology = requireTopology(this.#node.admin)
-    if (!isSupported(topology, 'contentCheck'))
-      throw new CacheError(
-        'UNSUPPORTED',
-        'replicas can be compared once all nodes run this release: finish the upgrade',
-      )
     const primary = topology.nodes[topology.partitions[request.partition]?.primary ?? -1]
     if (primary === undefined)
       throw invalidArgument(`partition is ${request.partition}; give 0 to ${topology.partitions.length - 1}`)

@@ -4,9 +4,8 @@
  */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
-import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { oneOf } from '../../kernel/option-checks.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { GAP_POLICIES, type RegionSites, SITE_MODES } from '../../topology/sites.ts'
 import { groupOf, type RegionRecord, type Topology } from '../../topology/topology.ts'
 import type { AdminApi, SiteRegionMessage, SitesMessage } from '../../wire/services/admin.ts'
@@ -16,19 +15,11 @@ import { commitChanges, requireTopology } from './topology-changes.ts'
 export function sitesAdmin(
   control: ClusterControl,
 ): Pick<AdminApi, 'listSites' | 'changeSites' | 'renumberRegion'> {
-  const requireSitesTopology = (): Topology => {
-    const topology = requireTopology(control)
-    if (isSupported(topology, 'sites')) return topology
-    throw new CacheError(
-      'UNSUPPORTED',
-      `the cluster ${topology.clusterName} can have sites once every node runs a release that supports them: finish the upgrade`,
-    )
-  }
   const replyFor = (name: string): SiteRegionMessage =>
-    siteRegionView(requireSitesTopology(), findRegion(requireSitesTopology(), name))
+    siteRegionView(requireTopology(control), findRegion(requireTopology(control), name))
   return {
     async listSites() {
-      const topology = requireSitesTopology()
+      const topology = requireTopology(control)
       const { clusterId, clusterName, nextRegionId, regions } = topology
       return {
         clusterId,
@@ -39,7 +30,7 @@ export function sitesAdmin(
     },
 
     async changeSites({ region, expectedVersion, sites: message }) {
-      const { regionId } = findRegion(requireSitesTopology(), region)
+      const { regionId } = findRegion(requireTopology(control), region)
       const sites = sitesOf(message)
       await commitChanges(control, (topology) => {
         const currentSites = findRegion(topology, region).sites
@@ -53,7 +44,7 @@ export function sitesAdmin(
     },
 
     async renumberRegion({ region, regionId: to }) {
-      if (findRegion(requireSitesTopology(), region).regionId !== to && region === 'default')
+      if (findRegion(requireTopology(control), region).regionId !== to && region === 'default')
         throw invalidArgument('the default region keeps its number')
       await commitChanges(control, (topology) => {
         const { regionId } = findRegion(topology, region)

@@ -14,7 +14,6 @@ import { oneOf } from '../../kernel/option-checks.ts'
 import * as is from '../../kernel/shapes.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { ALERT_METRICS, type AlertRule, alertProblem, alertsOf } from '../../topology/alerts.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 import type * as api from '../../wire/services/admin.ts'
 import { commitChanges, requireTopology } from '../admin/topology-changes.ts'
@@ -134,11 +133,6 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
   /** Stores the rule in the topology. If `rule` is undefined, removes the stored rule with this name. */
   async #storeRule(name: string, rule: AlertRule | undefined): Promise<api.AlertsReply> {
     await commitChanges(this.#node.admin, (topology) => {
-      if (!isSupported(topology, 'alerts'))
-        throw new CacheError(
-          'UNSUPPORTED',
-          'alerts can be changed once every node is upgraded: finish the upgrade',
-        )
       if (
         isDeepStrictEqual(
           topology.alerts?.find((one) => one.name === name),

@@ -3,7 +3,6 @@
 import type { SavedSecurity, SecurityTarget } from '../../backup/restore-security.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { mistakeIn, mistakeInAll } from '../../security/access-rules.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { SecurityChange } from '../../topology/security-record.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { commitChanges } from '../admin/topology-changes.ts'
@@ -26,9 +25,6 @@ export class ClusterSecurity implements SecurityTarget {
 
   /** Why the security settings cannot be restored, or undefined if they can. */
   obstacle(): string | undefined {
-    const topology = this.#node.admin.topology()
-    if (topology !== undefined && !isSupported(topology, 'security'))
-      return 'the upgrade of this cluster is not finished'
     return this.#node.callers.requiresAuthentication
       ? undefined
       : 'this cluster does not authenticate callers'

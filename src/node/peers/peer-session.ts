@@ -19,7 +19,7 @@ import { LogReceiver } from '../../replication/followers/log-receiver.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { levelOf } from '../../topology/feature-levels/features.ts'
-import { FIRST_LEVEL, requireLevel } from '../../wire/feature-levels.ts'
+import { requireLevel, SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
 import { FrameType, unexpectedFrame } from '../../wire/frames.ts'
 import { encodeError, negotiate } from '../../wire/handshake.ts'
 import {
@@ -144,7 +144,7 @@ export class PeerSession implements FrameHandler {
         throw new CacheError('NOT_READY', `${this.#ports.options.nodeId} has joined a cluster: connect again`)
       this.#predatesCluster = false
       // The cluster's feature level may have been raised since the peer was admitted.
-      requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
+      requireLevel(levelOf(plane.topology), hello.levels ?? SUPPORTED_LEVELS, hello.nodeId)
     } catch (error) {
       this.#refuse(toCacheError(error))
       return
@@ -247,7 +247,8 @@ export class PeerSession implements FrameHandler {
     if (lineage !== '' && hello.clusterId !== '' && hello.clusterId !== lineage) {
       throw wrongCluster({ nodeId: options.nodeId, clusterId: lineage }, hello)
     }
-    if (plane !== undefined) requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
+    if (plane !== undefined)
+      requireLevel(levelOf(plane.topology), hello.levels ?? SUPPORTED_LEVELS, hello.nodeId)
     const diskId = this.#ports.diskId()
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
     const isNewcomer = hello.lane !== 'relay' && isOutsider(hello, plane?.topology)

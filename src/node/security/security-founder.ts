@@ -7,7 +7,6 @@
 
 import { randomHex } from '../../kernel/random.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
@@ -36,12 +35,11 @@ function nextInitialChange(
   topology: Topology,
 ): TopologyChange | undefined {
   // Without authenticated callers, rules would lock everybody out.
-  if (!callers.requiresAuthentication || !isSupported(topology, 'security')) return undefined
+  if (!callers.requiresAuthentication) return undefined
   if (topology.security?.callerKey === undefined)
     return { kind: 'CallerKeyMade', key: randomHex(ports.random, KEY_HEX_DIGITS) }
   const { access: rules = [] } = options
   if (rules.length === 0 || topology.security.rules.length > 0) return undefined
-  if (isSupported(topology, 'appliedRules') && topology.security.appliedRules === undefined)
-    return { kind: 'AppliedRulesRecorded', versions: [rules] }
+  if (topology.security.appliedRules === undefined) return { kind: 'AppliedRulesRecorded', versions: [rules] }
   return { kind: 'AccessRulesChanged', expected: [], rules }
 }

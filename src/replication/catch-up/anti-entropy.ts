@@ -134,18 +134,13 @@ export class AntiEntropy {
     const position = { partition, partitionEpoch, lastSequence }
     if (replica?.followsAt(from, compare) !== true)
       return { ...position, status: CompareStatus.elsewhere, low: 0, high: 0 }
-    const { engine, topology } = this.#parts
+    const { engine } = this.#parts
     const buckets = differingBuckets(compare.digests, engine.digest(partition))
     if (buckets.low === 0 && buckets.high === 0)
       return { ...position, status: CompareStatus.equal, ...buckets }
     // Two members may differ from the primary in the same buckets, and still differ from each other. So the vote is the
-    // member's own digest, if all nodes support that.
-    const votesWithDigest = topology.supports('contentCheck')
-    return {
-      ...position,
-      status: CompareStatus.differs,
-      ...(votesWithDigest ? foldDigest(engine.digest(partition)) : buckets),
-    }
+    // member's own digest.
+    return { ...position, status: CompareStatus.differs, ...foldDigest(engine.digest(partition)) }
   }
 
   onAnswer(node: NodeIndex, result: Compared): void {

@@ -58,14 +58,14 @@ export class ContentCheck {
    * @throws CacheError UNAVAILABLE if a replica is not at the primary's log position
    */
   async compare(partition: number, fromHash: number): Promise<ComparedSlice> {
-    const { replicas, shipping, scheduler, faults, work, topology } = this.#parts
+    const { replicas, shipping, scheduler, faults, work } = this.#parts
     const replica = replicas.get(partition)
     if (replica?.role !== 'primary') throw unavailable(partition, 'its primary is changing')
     const { partitionEpoch, lastSequence, members, self } = replica
     for (const { node } of members) shipping.peer(node)?.flush()
     if (members.some(({ state, sent }) => state !== 'replicating' || sent !== lastSequence))
       throw unavailable(partition, 'a replica is behind')
-    const isShort = work.hasCalls && topology.supports('shortVerify')
+    const isShort = work.hasCalls
     const ownSlice = this.#checksumSlice(partition, fromHash, isShort)
     const checksums = new Map([[self, ownSlice.checksum]])
     const question = ++this.#lastQuestionNumber

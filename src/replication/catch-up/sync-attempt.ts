@@ -242,7 +242,6 @@ export class SyncAttempt {
   #sendUses(): number {
     const { engine, w } = this.#parts
     const { partition } = this.#replica
-    if (!engine.uses.areReported) return 0
     this.#uses ??= engine.uses.list(partition)
     const uses = this.#uses.next().value
     if (uses === undefined) return 0

@@ -415,7 +415,7 @@ export class Failover {
     const { topology, proposals, logger } = this.#parts
     if (replica.state.kind !== 'taking-over' || nowMs - running.removalProposedMs < CUT_AFTER_MS) return
     const node = replica.state.takeover.awaitedNodes.find((member) => this.#isLinkCut(replica, member, nowMs))
-    if (node === undefined || !topology.supports('silentRemoved')) return
+    if (node === undefined) return
     running.removalProposedMs = nowMs
     proposals.removeSilent({ ...partitionAt(replica), node })
     logger.warn('a takeover waits for a node that this one does not reach: repair the network between them', {

@@ -17,7 +17,6 @@ import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { alignedMs, type Timer } from '../../kernel/scheduler.ts'
 import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { NodeAt } from '../../topology/changes.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, majorityOf, type NodeIndex, type PartitionRecord } from '../../topology/topology.ts'
 import { FrameType } from '../../wire/frames.ts'
 import { encodeSilence, type Silence } from '../../wire/peers/silence-frames.ts'
@@ -204,7 +203,7 @@ export class SilenceWatch {
     const { topology, replicas } = this.#parts
     const { current, self } = topology
     const silent = this.#silentNodes()
-    if (current === undefined || silent.length === 0 || !isSupported(current, 'silentRemoved')) return []
+    if (current === undefined || silent.length === 0) return []
     const blockers: Blocker[] = []
     for (const replica of replicas) {
       const record = current.partitions[replica.partition]

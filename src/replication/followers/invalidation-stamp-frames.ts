@@ -10,8 +10,7 @@ import type { NodeState } from '../state/node-state.ts'
 export type InvalidationStampsParts = Pick<NodeState, 'engine' | 'clock'>
 
 /**
- * The engine numbers the changes to its stamps. This yields frames with the stamps that changed after number `since`. A
- * cluster below feature level 7 has no stamps, so it gets no frames.
+ * The engine numbers the changes to its stamps. This yields frames with the stamps that changed after number `since`.
  */
 export function* invalidationStampFrames(
   { engine, clock }: InvalidationStampsParts,

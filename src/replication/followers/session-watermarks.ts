@@ -14,15 +14,11 @@ const IDLE_MS_MIN = 100
 /** Longer than any session lives. It is sent for a session without writes. */
 const IDLE_MS_MAX = 2 ** 32
 
-export function writeWatermark(
-  { clock, topology }: NodeState,
-  w: ByteWriter,
-  session: SessionOutcomes,
-): void {
+export function writeWatermark({ clock }: NodeState, w: ByteWriter, session: SessionOutcomes): void {
   w.uint32(session.low)
   w.uint32(session.high)
   const idleMs = clock.monotonicMs() - session.lastWriteMs
-  if (idleMs >= IDLE_MS_MIN && topology.supports('sessionIdleTimes')) {
+  if (idleMs >= IDLE_MS_MIN) {
     w.uint8(IDLE_MARKER)
     w.uint8(0)
     w.varint(Math.min(Math.floor(idleMs), IDLE_MS_MAX))

@@ -43,11 +43,11 @@ export class UseReports {
   }
 
   #send(batch: Iterable<Report>): void {
-    const { engine, replicas, clock } = this.#node
+    const { replicas, clock } = this.#node
     const byNode = new Map<NodeIndex, Report[]>()
     for (const report of batch) {
       const replica = replicas.get(report[0])
-      if (replica?.role !== 'primary' || !engine.uses.areReported) continue
+      if (replica?.role !== 'primary') continue
       for (const { node } of [...replica.members, ...replica.learners])
         if (byNode.get(node)?.push(report) === undefined) byNode.set(node, [report])
     }

@@ -29,18 +29,18 @@ export const EffectKind = {
   expiry: 5,
   clear: 6,
   batch: 7,
-  /** A tag was invalidated (feature `tagInvalidations`). Its key is the tag. */
+  /** A tag was invalidated. Its key is the tag. */
   tagInvalidated: 8,
   /**
    * Like `tagInvalidated`, this invalidates a tag, but is logged only in partitions whose entries carry the tag. The
-   * other partitions rely on the tag's invalidation stamp, a Lamport timestamp (feature `tagMarks`).
+   * other partitions rely on the tag's invalidation stamp, a Lamport timestamp.
    */
   tagMatched: 9,
-  /** Changes nothing here. It is logged to carry a note for replication between sites (feature `sites`). */
+  /** Changes nothing here. It is logged to carry a note for replication between sites. */
   unchanged: 10,
   /** Introduces a note for replication between sites, which precedes the actual effect (site-notes.ts). */
   note: 11,
-  /** A clear that hides its entries, and leaves their removal to later steps (feature `clearSteps`). */
+  /** A clear that hides its entries, and leaves their removal to later steps. */
   clearBegun: 12,
   /** Removes the entries that a `clearBegun` has hidden in one range of hashes. */
   clearStep: 13,
@@ -63,17 +63,17 @@ const HAS_EXPIRY = 0x04
 const HAS_TAGS = 0x08
 /**
  * The value is *staged*: it is large and was transferred separately, so the effect has only its id. The staged sets of
- * a batch share one value, whose id follows the last effect (feature `stores`).
+ * a batch share one value, whose id follows the last effect.
  */
 const IS_STAGED = 0x10
-/** The set has a grace period (feature `grace`). */
+/** The set has a grace period. */
 const HAS_GRACE = 0x20
 /**
  * The value has an older version than its entry, for example after a change of the expiry. Only copied and rewritten
- * entries have this flag (feature `valueVersions`).
+ * entries have this flag.
  */
 const HAS_VALUE_VERSION = 0x40
-/** The set has a write stamp, a Lamport timestamp (feature `tagMarks`). Without this flag, the stamp is 0. */
+/** The set has a write stamp, a Lamport timestamp. Without this flag, the stamp is 0. */
 const HAS_STAMP = 0x80
 
 /** Id of the client operation that caused an effect. */

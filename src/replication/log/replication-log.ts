@@ -83,11 +83,10 @@ export class ReplicationLog {
    * event-loop turn. Otherwise it hides them, and later steps remove them.
    */
   clearKind(partition: number, regionId: number): number {
-    const { engine, topology, scheduler } = this.#parts
+    const { engine, scheduler } = this.#parts
     const pendingClears = engine.clears.pending(partition).length
     const entriesToVisit = engine.regionEntries(partition, regionId) === 0 ? 0 : engine.entries(partition)
-    const supportsClearSteps = topology.supports('clearSteps')
-    if (entriesToVisit === 0 || !supportsClearSteps || pendingClears >= CLEARS_MAX) return EffectKind.clear
+    if (entriesToVisit === 0 || pendingClears >= CLEARS_MAX) return EffectKind.clear
     // While an earlier clear is pending, an immediate clear would wrongly count the entries that are already hidden.
     if (pendingClears > 0 || this.#clearedInTurn + entriesToVisit > this.clearedPerTurn)
       return EffectKind.clearBegun
@@ -192,10 +191,10 @@ export class ReplicationLog {
     return false
   }
 
-  /** Whether the value is small enough to be sent on the log stream with its record, and all nodes support that. */
+  /** Whether the value is small enough to be sent on the log stream with its record. */
   isMedium({ totalBytes }: LargeValue): boolean {
-    const { topology, mediumBytesMax = MEDIUM_VALUE_BYTES_MAX } = this.#parts
-    return totalBytes <= mediumBytesMax && topology.supports('recordValues')
+    const { mediumBytesMax = MEDIUM_VALUE_BYTES_MAX } = this.#parts
+    return totalBytes <= mediumBytesMax
   }
 
   /** Returns the medium value that has to be sent to the node together with the record, if there is one. */

@@ -171,13 +171,9 @@ export class EntryRoom {
     const lentBytes = Math.max(0, log.backlog.bytesMax - memory.held('backlog'))
     log.lending.isMemoryShort = heldBytes + lentBytes > roomBytes * LENDING_FROM_SHARE
     const quotas = heldBytes > roomBytes / 2 ? this.#computeQuotas(roomBytes) : undefined
-    const ownQuota = quotas?.get(topology.self) ?? UNLIMITED
-    if (this.#sendsQuotas && topology.supports('allowances')) {
+    if (this.#sendsQuotas)
       for (const [node, receiver] of receivers) this.#sendQuota(receiver, quotas?.get(node) ?? UNLIMITED)
-      memoryQuotas.set(topology.self, ownQuota)
-    } else {
-      memoryQuotas.set(topology.self, this.#quotaDuringUpgrade(ownQuota, heldBytes - roomBytes))
-    }
+    memoryQuotas.set(topology.self, quotas?.get(topology.self) ?? UNLIMITED)
   }
 
   #reservedBytes(): number {
@@ -225,18 +221,6 @@ export class EntryRoom {
       usage.unbudgetedBytes += engine.partitionBytes(partition) - budgetedBytes
     }
     return byPrimary
-  }
-
-  /**
-   * Returns this node's own quota during an upgrade in which some nodes do not support quotas. Other primaries may then
-   * go on filling this node. To avoid running out of memory, it lowers its own quota for regions without a budget.
-   */
-  #quotaDuringUpgrade(ownQuota: MemoryQuota, excessBytes: number): MemoryQuota {
-    const { memory, topology } = this.#parts
-    const bytesToEvict = excessBytes - (memory.limitBytes - memory.highBytes) / 4
-    if (bytesToEvict <= 0) return ownQuota
-    const leftBytes = (this.#usageByPrimary().get(topology.self)?.unbudgetedBytes ?? 0) - bytesToEvict
-    return { ...ownQuota, unbudgetedBytes: Math.max(0, Math.min(ownQuota.unbudgetedBytes, leftBytes)) }
   }
 
   #sendQuota(receiver: LogReceiver, memoryQuota: MemoryQuota): void {

@@ -59,11 +59,10 @@ export class RecordedAnswers {
    * Logs the answer of an operation, and returns whether that was possible. The response does not wait for the record.
    */
   record(replica: Replica, session: SessionOutcomes, counter: number, outcome: Outcome): boolean {
-    const { log, shipping, topology } = this.#parts
+    const { log, shipping } = this.#parts
     const { status, payload = NO_PAYLOAD } = outcome
     const isInline = status !== Status.large && outcome.large === undefined
     if (!isInline || payload.length > INLINE_VALUE_BYTES_MAX || replica.frozen) return false
-    if (!topology.supports('recordedAnswers')) return false
     if (!session.admitAnswer(counter)) return false
     const id: OperationId = { sessionLow: session.low, sessionHigh: session.high, counter }
     const w = log.effect

@@ -28,7 +28,7 @@ export function rewrittenFields(
     stamp: engine.stamp(entry),
     expiresAtMs: expiresAtMs === 0 ? graceEndMs : Math.min(graceEndMs, expiresAtMs),
     graceMs: engine.graceMs(entry),
-    valueEpoch: engine.keepsValueVersions ? engine.valueEpoch(entry) : 0,
+    valueEpoch: engine.valueEpoch(entry),
     valueSequence: engine.valueSequence(entry),
     tagCount: engine.tagCount(entry),
     tags: tags.bytes,

@@ -1,7 +1,7 @@
 /**
  * The frame with which a node tells a primary how much of the node's memory that primary's partitions may use
  * (docs/internals/replication/memory.md). The node sends the frame on the `operations` stream that the primary has
- * opened, from feature level 7 on.
+ * opened.
  *
  * ```
  * MEMORY_QUOTA := type(0xaf) partitions:varint unbudgetedBytes:varint budgetedBytes:varint

@@ -390,8 +390,7 @@ export interface Compared {
   readonly lastSequence: number
   readonly status: number
   /**
-   * With the status `differs`, `low` and `high` hold the follower's digest over all buckets. Below feature level 8,
-   * they hold a bit mask of the differing buckets instead.
+   * With the status `differs`, `low` and `high` hold the follower's digest over all buckets.
    */
   readonly low: number
   readonly high: number

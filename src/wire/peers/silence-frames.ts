@@ -1,7 +1,6 @@
 /**
  * The frames with which in-sync replicas ask each other whether a process has stopped responding
- * (docs/internals/replication/failover.md, "Silent processes"). Nodes send these frames on their `operations` streams,
- * from feature level 4 on.
+ * (docs/internals/replication/failover.md, "Silent processes"). Nodes send these frames on their `operations` streams.
  *
  * ```
  * SILENCE := type(0x2f) round:varint count:varint incarnation:text*

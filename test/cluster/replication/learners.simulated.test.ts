@@ -105,7 +105,7 @@ describe('a learner (a replica that is still catching up)', () => {
     await cluster.time.advance(20)
     await cluster.run(client.set('k1', text('new')))
     await cluster.run(client.delete('k2'))
-    cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
+    cluster.rejoin(2)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     const before = cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0
     addLearner(2)
@@ -128,7 +128,7 @@ describe('a learner (a replica that is still catching up)', () => {
       await cluster.run(client.delete(`k${i + 10}`))
       await cluster.run(client.expire(`k${i + 20}`, 3_600_000))
     }
-    cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
+    cluster.rejoin(2)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     const before = cluster.node(0).plane?.replicator.catchUp.syncs.sentBytes ?? 0
     addLearner(2)
@@ -154,7 +154,7 @@ describe('a learner (a replica that is still catching up)', () => {
     // Overwrite all small entries, so that every bucket differs from the failed node's copy.
     await fill(client, 300, 'w')
     await large(0, 50)
-    cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
+    cluster.rejoin(2)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     const { largeValuesOut: outbox } = cluster.node(0).plane?.replicator ?? {}
     const staging = vi.spyOn(outbox as NonNullable<typeof outbox>, 'begin')
@@ -186,7 +186,7 @@ describe('a learner (a replica that is still catching up)', () => {
     const again = await cluster.client(next)
     await cluster.run(again.set('k0', text('kept')))
     cluster.network.healAll()
-    cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[0] as never })
+    cluster.rejoin(0)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     addLearner(0)
     await promoted(0)

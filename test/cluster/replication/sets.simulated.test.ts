@@ -3,6 +3,7 @@
  * copies differ.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { afterEach, describe, expect, it } from 'vitest'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Log } from '../../../src/kernel/log.ts'
@@ -156,7 +157,7 @@ describe('in-sync replica sets', () => {
     const next = cluster.primaryOf()
     await cluster.waitFor(() => cluster.replica(next)?.role === 'primary')
     cluster.network.healAll()
-    cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[0] as never })
+    cluster.rejoin(0)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     cluster.commit({
       kind: 'LearnerAdded',
@@ -205,6 +206,7 @@ describe('in-sync replica sets', () => {
     const old = cluster.register.topology.nodes[3] as never
     cluster.commit({
       kind: 'NodeRestarted',
+      levelMax: SUPPORTED_LEVELS.max,
       old,
       node: { ...(old as object), ...cluster.process(3) } as never,
     })

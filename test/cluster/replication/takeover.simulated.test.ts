@@ -143,7 +143,7 @@ describe('takeovers', () => {
     cluster.register.reaches = (host) => host.name !== 'n0'
     cluster.fail(cluster.node(2))
     await cluster.waitFor(() => cluster.replica(2)?.role === 'kept')
-    cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
+    cluster.rejoin(2)
     cluster.fail(cluster.node(0))
     expect(cluster.register.topology.partitions[0]).toMatchObject({ primary: 1, inSync: [1, 2] })
     const former = cluster.replica(0) as Replica

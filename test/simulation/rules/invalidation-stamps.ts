@@ -5,7 +5,6 @@
 
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { Flag, ReadCode } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
 import { partitionOfKey, shown, text } from '../../support/clusters/cluster-bench.ts'
@@ -16,9 +15,8 @@ import { clusterSchedule } from './cluster-schedule.ts'
 import { invalidateTags, rewrite, scanToDelete } from './raw-searches.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 /** Options with a constant latency, so that frames arrive in the order in which they were sent, even across streams. */
-const STEADY = { ...LEVEL, network: { latencyMinMs: 0.2, latencyMaxMs: 0.2, slowShare: 0 } }
+const STEADY = { network: { latencyMinMs: 0.2, latencyMaxMs: 0.2, slowShare: 0 } }
 
 /** Connects a client to the first primary, stores the key `k`, and returns the client. */
 async function withEntry(bench: RuleBench, tags: readonly string[] = []): Promise<RawClient> {
@@ -104,7 +102,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a delayed invalidation from an earlier partition epoch does not remove newer entries',
     ['search-names-epoch'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       const { epoch } = bench
@@ -121,7 +119,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'entries stay invalidated after the invalidation stamp is dropped from a full hash bucket',
     ['mark-floor', 'read-checks-marks'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       await bench.run(invalidateTags(client, bench.epoch, ['page']))
@@ -132,7 +130,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'an invalidation removes entries that an earlier invalidation marked as stale',
     ['search-finds-stale'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench, ['page'])
       await bench.run(invalidateTags(client, bench.epoch, ['page'], { staleMs: 60_000 }))
@@ -143,7 +141,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'an entry stays readable after many invalidations of unrelated tags',
     ['match-outside-history'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       for (let entry = 0; entry < 17; entry++) {
@@ -177,7 +175,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a scan for keys to delete waits until a pending delete of a matching key is committed',
     ['scan-page-confirmed'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       bench.isolate(0)
@@ -189,7 +187,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'an acknowledged invalidation stays in effect after the primary dies',
     ['search-confirmed'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       bench.isolate(0)
@@ -220,7 +218,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'an entry written after an invalidation is newer than the invalidation stamps from all nodes',
     ['search-waits-for-peers'],
-    { ...LEVEL, partitions: 2 },
+    { partitions: 2 },
     async (bench) => {
       const [first, second] = [await bench.client(0), await bench.client(1)]
       const key = ['a', 'b', 'c', 'd'].find((one) => partitionOfKey(one, 2) === 0) ?? ''
@@ -236,7 +234,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a learner gets the invalidation stamps of a dead primary',
     ['marks-relayed'],
-    { ...LEVEL, nodes: 4 },
+    { nodes: 4 },
     async (bench) => {
       const client = await withEntry(bench)
       bench.cut(0, 3)
@@ -252,7 +250,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'invalidation stamps are sent again after a replication stream breaks',
     ['marks-resent'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       bench.isolate(0)
@@ -267,7 +265,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a new primary gets the invalidation stamps that it has missed',
     ['marks-before-positions'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       // Wait until machine 2 has just sent a heartbeat to machine 1. The next heartbeat, which would tell machine 1
@@ -283,7 +281,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'an invalidation hides a value whose load lease was granted before the invalidation',
     ['load-stamped-at-grant'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       const token = await bench.run(fetchLease(client, 'k'))
@@ -295,7 +293,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'an invalidated value stays invalidated after it is rewritten in another form',
     ['rewrite-keeps-stamp'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       await bench.run(invalidateTags(client, bench.epoch, ['page']))
@@ -306,7 +304,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a majority read does not observe an invalidation that a failover could lose',
     ['marked-read-confirmed'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       bench.isolate(0)
@@ -319,7 +317,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a later invalidation does not extend the time for which a stale entry is served',
     ['earliest-stale-end'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await withEntry(bench)
       for (const staleMs of [100, 60_000])
@@ -344,17 +342,6 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return found[0] === 'old' && found[1] === undefined
         ? undefined
         : `after the restart reads find ${found.join()}`
-    },
-  ),
-  schedule(
-    'nodes of an earlier release get no invalidation stamps',
-    ['marks-need-level'],
-    { featureLevel: 6 },
-    async (bench) => {
-      await bench.run(invalidateTags(await bench.client(0), bench.epoch, ['page']))
-      return bench.node(1).plane?.engine.invalidationStamps.highest === 0
-        ? undefined
-        : 'it was sent a frame that it may not know'
     },
   ),
   guarded(

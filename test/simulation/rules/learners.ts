@@ -24,7 +24,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       const next = bench.primaryOf()
       await bench.waitFor(() => bench.serves(next))
       bench.network.healAll()
-      bench.commit({ kind: 'NodeJoined', node: bench.register.topology.nodes[0] as never })
+      bench.rejoin(0)
       await bench.waitFor(() => bench.record.unsettled.length === 0)
       bench.addLearner(0)
       const again = await bench.client(next)
@@ -46,7 +46,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       for (const key of keys) await bench.write(client, key, 'old', { durability: 3 })
       bench.fail(bench.node(2))
       for (const key of keys) await bench.write(client, key, 'new')
-      bench.commit({ kind: 'NodeJoined', node: bench.register.topology.nodes[2] as never })
+      bench.rejoin(2)
       await bench.waitFor(() => bench.record.unsettled.length === 0)
       let hasListed = false
       bench.network.onDelivery = (_from, _to, body) => {
@@ -74,7 +74,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       await bench.time.advance(20)
       bench.fail(bench.node(2))
       for (const key of keys) await bench.write(client, key, `new${rest}`)
-      bench.commit({ kind: 'NodeJoined', node: bench.register.topology.nodes[2] as never })
+      bench.rejoin(2)
       await bench.waitFor(() => bench.record.unsettled.length === 0)
       bench.addLearner(2)
       await bench.waitFor(() => bench.replica(2)?.lastSequence === bench.replica(0)?.lastSequence)

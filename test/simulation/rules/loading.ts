@@ -3,7 +3,6 @@
  * once, and a value that was loaded before a change is never stored after that change.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { RawClient } from '../../support/protocol/raw-client.ts'
 import {
@@ -14,9 +13,6 @@ import {
   renewFillLease,
 } from '../../support/protocol/raw-loading.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
-
-/** Options for a feature level that supports tag invalidation and grace periods. */
-const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 
 /** Acquires the lease to load `key` for `client`, and returns its token. */
 async function granted(bench: RuleBench, client: RawClient, key: string): Promise<number> {
@@ -44,7 +40,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule(
     'the lease to load an entry is granted to one client at a time',
     ['one-load-at-a-time'],
-    LEVEL,
+    {},
     async (bench) => {
       await granted(bench, await bench.client(0), 'k')
       const second = await bench.run(fetchLease(await bench.client(0), 'k'))
@@ -54,7 +50,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a value loaded before a delete is not stored after it',
     ['write-ends-load', 'load-needs-token'],
-    LEVEL,
+    {},
     async (bench) => {
       const [loader, other] = [await bench.client(0), await bench.client(0)]
       const token = await granted(bench, loader, 'k')
@@ -66,7 +62,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a value loaded before its tag was invalidated is not stored after it',
     ['tag-refuses-load'],
-    LEVEL,
+    {},
     async (bench) => {
       const [loader, other] = [await bench.client(0), await bench.client(0)]
       for (const graceMs of [0, 60_000]) {
@@ -82,7 +78,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a read misses a loaded value if the read names a tag that was invalidated during the load',
     ['load-dated-by-grant'],
-    LEVEL,
+    {},
     async (bench) => {
       const [loader, other] = [await bench.client(0), await bench.client(0)]
       const token = await granted(bench, loader, 'k')
@@ -97,7 +93,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule(
     'the lease to load an entry ends when the primary loses the partition',
     ['fill-lease-ends-with-role'],
-    LEVEL,
+    {},
     async (bench) => {
       const loader = await bench.client(0)
       const token = await granted(bench, loader, 'k')
@@ -113,7 +109,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule(
     'the lease to load an entry survives an epoch change if the primary stays the same',
     ['fill-lease-outlasts-epoch'],
-    LEVEL,
+    {},
     async (bench) => {
       const [loader, other] = [await bench.client(0), await bench.client(0)]
       await bench.run(other.set('j', text('v')))

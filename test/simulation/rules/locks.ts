@@ -6,13 +6,11 @@
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import type { LockToken } from '../../../src/wire/locks.ts'
 import type { RawClient } from '../../support/protocol/raw-client.ts'
 import { extendLock, type LockFields, releaseLock, requestLock, takeLock } from './raw-locks.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 const TWO = 'two clients have the lock'
 
 async function taken(bench: RuleBench, client: RawClient, fields: LockFields): Promise<LockToken> {
@@ -63,7 +61,7 @@ function clients(
 }
 
 export const LOCK_SCHEDULES: readonly Schedule[] = [
-  schedule('fencing tokens increase across a takeover', ['lock-token-is-version'], LEVEL, async (bench) => {
+  schedule('fencing tokens increase across a takeover', ['lock-token-is-version'], {}, async (bench) => {
     const client = await bench.client(0)
     await taken(bench, client, { attempt: 1 })
     await bench.run(releaseLock(client, 'k', 1))
@@ -80,7 +78,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a lock is granted only after a quorum has stored the grant',
     ['lock-held-by-quorum'],
-    LEVEL,
+    {},
     async (bench) => {
       const cut = await bench.client(0)
       bench.isolate(0)
@@ -92,35 +90,30 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       return first !== undefined && second !== undefined ? TWO : undefined
     },
   ),
-  schedule(
-    'a replaced primary does not extend a lock',
-    ['lock-extended-under-lease'],
-    LEVEL,
-    async (bench) => {
-      const ttlMs = 1000
-      const cut = await bench.client(0)
-      const token = await taken(bench, cut, { attempt: 1, ttlMs })
-      bench.isolate(0)
-      bench.holdDead(0)
-      const next = bench.primaryOf()
-      let untilMs = 0
-      void (async () => {
-        for (;;) {
-          const sentMs = bench.time.monotonicMs()
-          if (!(await extendLock(cut, 'k', token))) return
-          untilMs = sentMs + 0.9 * ttlMs
-          await new Promise<void>((resolve) => bench.time.after(100, resolve))
-        }
-      })()
-      await bench.waitFor(() => bench.serves(next))
-      await waitedFor(bench, next, { attempt: 2 })
-      return untilMs > bench.time.monotonicMs() ? TWO : undefined
-    },
-  ),
+  schedule('a replaced primary does not extend a lock', ['lock-extended-under-lease'], {}, async (bench) => {
+    const ttlMs = 1000
+    const cut = await bench.client(0)
+    const token = await taken(bench, cut, { attempt: 1, ttlMs })
+    bench.isolate(0)
+    bench.holdDead(0)
+    const next = bench.primaryOf()
+    let untilMs = 0
+    void (async () => {
+      for (;;) {
+        const sentMs = bench.time.monotonicMs()
+        if (!(await extendLock(cut, 'k', token))) return
+        untilMs = sentMs + 0.9 * ttlMs
+        await new Promise<void>((resolve) => bench.time.after(100, resolve))
+      }
+    })()
+    await bench.waitFor(() => bench.serves(next))
+    await waitedFor(bench, next, { attempt: 2 })
+    return untilMs > bench.time.monotonicMs() ? TWO : undefined
+  }),
   schedule(
     'a new primary restarts the full time to live of each lock',
     ['lock-renewed-by-takeover'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       const token = await taken(bench, client, { attempt: 1, ttlMs: 3000 })
@@ -137,7 +130,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
   schedule(
     'after a partition loses its data, no lock is granted until all earlier locks have expired',
     ['lock-waits-after-loss', 'lock-wait-is-marked'],
-    { ...LEVEL, replicas: 1 },
+    { replicas: 1 },
     async (bench) => {
       await taken(bench, await bench.client(0), { attempt: 1, ttlMs: 30_000 })
       const heldMs = bench.time.monotonicMs() + 27_000
@@ -156,7 +149,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
   schedule(
     'releasing an expired lock does not release the lock of the next holder',
     ['lock-names-grant'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       const late = await taken(bench, client, { attempt: 1, ttlMs: 500 })
@@ -170,7 +163,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a client that repeats a lock request keeps its place in the queue',
     ['lock-keeps-place'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       await taken(bench, client, { attempt: 1 })

@@ -4,10 +4,8 @@
  */
 
 import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
-import type { ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-const LEVEL: ReplicaClusterOptions = { featureLevel: 4 }
 /**
  * The time allowed for replacing a primary: 1.1 s without frames from it, two queries to the other replicas, a commit
  * and a takeover.
@@ -38,20 +36,15 @@ function keepMembers(bench: RuleBench): void {
 }
 
 export const SILENCE_SCHEDULES: readonly Schedule[] = [
-  schedule(
-    'a hung primary is replaced before it is declared dead',
-    ['silent-leaves'],
-    LEVEL,
-    async (bench) => {
-      await bench.time.advance(600)
-      hang(bench, 0)
-      return isReplaced(bench)
-    },
-  ),
+  schedule('a hung primary is replaced before it is declared dead', ['silent-leaves'], {}, async (bench) => {
+    await bench.time.advance(600)
+    hang(bench, 0)
+    return isReplaced(bench)
+  }),
   schedule(
     'a single cut link does not cause the primary to be replaced',
     ['silence-of-majority'],
-    LEVEL,
+    {},
     async (bench) => {
       await bench.time.advance(600)
       keepMembers(bench)
@@ -63,7 +56,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a follower that stalled reads its pending frames before it reports the primary as unresponsive',
     ['silence-after-reading'],
-    LEVEL,
+    {},
     async (bench) => {
       await bench.time.advance(750)
       keepMembers(bench)
@@ -82,7 +75,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a delayed report that the primary is unresponsive does not replace a recovered primary',
     ['silence-latest-question'],
-    LEVEL,
+    {},
     async (bench) => {
       await bench.time.advance(600)
       keepMembers(bench)
@@ -98,7 +91,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a replaced primary soon stops answering reads and writes',
     ['weak-reads-in-touch'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       await bench.write(client, 'k', 'v', { durability: 3 })
@@ -116,7 +109,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a replica that has moved to a newer epoch grants no lease to its former primary',
     ['refusal-ends-lease'],
-    { ...LEVEL, nodes: 5 },
+    { nodes: 5 },
     async (bench) => {
       const client = await bench.client(0)
       await bench.write(client, 'k', 'v', { durability: 3 })
@@ -134,7 +127,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'several reports of the same unresponsive primary remove only that primary',
     ['silent-names-epoch'],
-    { ...LEVEL, nodes: 5, replicas: 5 },
+    { nodes: 5, replicas: 5 },
     async (bench) => {
       await bench.time.advance(600)
       hang(bench, 0)
@@ -145,7 +138,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a takeover does not wait for a second hung replica',
     ['silence-in-takeover'],
-    { ...LEVEL, nodes: 5, replicas: 4 },
+    { nodes: 5, replicas: 4 },
     async (bench) => {
       await bench.time.advance(600)
       hang(bench, 0, 3)
@@ -155,7 +148,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a primary that is cut off from its followers does not remove them from the in-sync set',
     ['shrink-in-touch'],
-    { ...LEVEL, nodes: 5, node: { replicaTimeoutMs: 700 } },
+    { nodes: 5, node: { replicaTimeoutMs: 700 } },
     async (bench) => {
       const client = await bench.client(0)
       await bench.time.advance(600)

@@ -3,15 +3,11 @@
  * later primary.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { RawClient } from '../../support/protocol/raw-client.ts'
 import { fill, getWithTags, invalidate } from '../../support/protocol/raw-loading.ts'
 import { clusterSchedule } from './cluster-schedule.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
-
-/** Options for a feature level that supports tag invalidation and grace periods. */
-const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 
 /** Enough entries that removing them after an invalidation takes a while. */
 const ENTRIES = 600
@@ -37,7 +33,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
   schedule(
     'invalidated entries stay hidden on the next primary',
     ['invalidation-hides'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       const keys = await store(bench, client, 't')
@@ -51,7 +47,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
   schedule(
     'invalidated entries stay hidden until they are removed',
     ['hidden-until-removed'],
-    LEVEL,
+    {},
     async (bench) => {
       const client = await bench.client(0)
       const keys = await store(bench, client, 't')
@@ -65,7 +61,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a learner learns which tags were invalidated',
     ['copy-has-invalidations'],
-    { ...LEVEL, nodes: 4 },
+    { nodes: 4 },
     async (bench) => {
       const client = await bench.client(0)
       await bench.run(client.set('k', text('old')))

@@ -120,10 +120,6 @@ it('watches and near caches do not reveal role-restricted entries to a caller wi
 it('accessControl is rejected by a cluster that does not authenticate its callers', async () => {
   const cluster = await createTestCluster({ seed: 24 })
   try {
-    await cluster.waitFor(
-      () => cluster.nodes.every(({ core }) => (core?.dataPlane?.topology.featureLevel ?? 1) >= 6),
-      30_000,
-    )
     const cache = await cluster.connect()
     const failed = cluster.run(cache.set('k', 1, ONLY_STAFF))
     await expect(failed).rejects.toMatchObject({

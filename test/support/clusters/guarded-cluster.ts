@@ -24,7 +24,6 @@ export class GuardedCluster {
     this.cluster = cluster
   }
 
-  /** Starts a cluster, and waits until its feature level supports access rules. */
   static async open(options: TestClusterOptions = {}): Promise<GuardedCluster> {
     const cluster = await createTestCluster({
       ...options,
@@ -33,10 +32,6 @@ export class GuardedCluster {
         identify: ({ address }): Identity => ({ name: address, roles: address.split('+'), proof: 'token' }),
       },
     })
-    await cluster.waitFor(
-      () => cluster.nodes.every(({ core }) => (core?.dataPlane?.topology.featureLevel ?? 1) >= 6),
-      30_000,
-    )
     return new GuardedCluster(cluster)
   }
 

@@ -3,6 +3,7 @@
  * outgoing streams frame by frame.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { DEFAULT_REGION, type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options.ts'
 import type { Incarnation, NodeId, RegionId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
@@ -181,6 +182,7 @@ export class LoneNode {
       clusterId: 'c0ffee00c0ffee00c0ffee00c0ffee00' as Topology['clusterId'],
       clusterName: 'ringcache',
       epoch: 1 as Topology['epoch'],
+      featureLevel: SUPPORTED_LEVELS.max,
       hashKey: { low: 1, high: 2 },
       nodes: options.nodes.map((node) => ({
         ...node,

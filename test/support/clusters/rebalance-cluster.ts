@@ -4,6 +4,7 @@
  * Time passes in steps of 100 ms.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { expect } from 'vitest'
 import { wantedHandover } from '../../../src/control/rebalance/plan.ts'
 import { RebalanceDriver, type RebalanceOptions } from '../../../src/control/rebalance/rebalance-driver.ts'
@@ -87,7 +88,11 @@ export class RebalanceCluster {
   }
 
   join(name: string): void {
-    this.commit({ kind: 'NodeJoined', node: nodeNamed(name, `${name}.${++this.#starts}`) })
+    this.commit({
+      kind: 'NodeJoined',
+      levelMax: SUPPORTED_LEVELS.max,
+      node: nodeNamed(name, `${name}.${++this.#starts}`),
+    })
   }
 
   fail(name: string): void {
@@ -95,12 +100,12 @@ export class RebalanceCluster {
   }
 
   back(name: string): void {
-    this.commit({ kind: 'NodeJoined', node: this.node(name) })
+    this.commit({ kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node: this.node(name) })
   }
 
   restart(name: string): void {
     const node = { ...this.node(name), incarnation: `${name}.${++this.#starts}` as Incarnation }
-    this.commit({ kind: 'NodeRestarted', old: this.process(name), node })
+    this.commit({ kind: 'NodeRestarted', levelMax: SUPPORTED_LEVELS.max, old: this.process(name), node })
   }
 
   /** Returns the number of in-sync copies on a node. */

@@ -5,6 +5,7 @@
 
 import type { ClusterId, Epoch, Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import type { NodeRecord, PartitionRecord, RingNode, Topology } from '../../../src/topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { placeInTurn, placesInTurn } from './place-in-turn.ts'
 
 export interface TopologyShape {
@@ -43,6 +44,7 @@ export function makeTopology(shape: TopologyShape): Topology {
     clusterId: 'c1' as ClusterId,
     clusterName: 'test',
     epoch: 1 as Epoch,
+    featureLevel: SUPPORTED_LEVELS.max,
     hashKey: { low: 1, high: 2 },
     nodes,
     voters: nodes.slice(0, 3).map(({ nodeId, diskId, address }) => ({ nodeId, diskId, address })),

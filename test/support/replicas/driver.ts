@@ -4,6 +4,7 @@
  * decisions.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { isUp, type NodeRecord, type PartitionRecord } from '../../../src/topology/topology.ts'
@@ -62,7 +63,8 @@ export class Driver {
       const name = `${record.nodeId}/${record.incarnation}`
       if (process !== undefined && register.reaches(process.host) && !process.host.paused) {
         this.#missingSince.delete(name)
-        if (record.state === 'failed') transforms.push({ kind: 'NodeJoined', node: withoutState(record) })
+        if (record.state === 'failed')
+          transforms.push({ kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node: withoutState(record) })
         continue
       }
       const since = this.#missingSince.get(name)
@@ -82,8 +84,9 @@ export class Driver {
         zone: '',
         weight: 1,
       }
-      if (old === undefined) transforms.push({ kind: 'NodeJoined', node: record })
-      else transforms.push({ kind: 'NodeRestarted', old, node: record })
+      if (old === undefined)
+        transforms.push({ kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node: record })
+      else transforms.push({ kind: 'NodeRestarted', levelMax: SUPPORTED_LEVELS.max, old, node: record })
     }
     return transforms
   }

@@ -14,6 +14,7 @@ import { type NetworkOptions, SimulatedNetwork } from '../../../src/testing/simu
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { ProcessName, TopologyChange } from '../../../src/topology/changes.ts'
 import { NO_RING, type RegionRecord, type Topology } from '../../../src/topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { placeInTurn } from '../clusters/place-in-turn.ts'
 import { RawClient } from '../protocol/raw-client.ts'
 import { ReplicaNode } from './replica-node.ts'
@@ -25,8 +26,6 @@ export interface ReplicaClusterOptions {
   readonly partitions?: number
   readonly seed?: number
   readonly brokenRules?: BrokenRules
-  /** The cluster's feature level, by default 1. From level 2 on, a process that joins has to announce its level. */
-  readonly featureLevel?: number
   readonly region?: Partial<RegionRecord>
   readonly node?: Partial<NodeOptions>
   readonly network?: NetworkOptions
@@ -144,6 +143,12 @@ export class ReplicaCluster {
     return this.register.commit([{ kind: 'NodeFailed', process: node.name }])
   }
 
+  /** Commits that the failed process with this index in the topology is a member again. */
+  rejoin(index: number): void {
+    const node = this.register.topology.nodes[index] as Topology['nodes'][number]
+    this.commit({ kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node })
+  }
+
   commit(...transforms: TopologyChange[]): boolean {
     return this.register.commit(transforms)
   }
@@ -200,7 +205,7 @@ export class ReplicaCluster {
   }
 
   #firstTopology(): Topology {
-    const { replicas = 3, partitions = 1, region, featureLevel = 1 } = this.#options
+    const { replicas = 3, partitions = 1, region } = this.#options
     const group = {
       name: 'default',
       replicationFactor: replicas,
@@ -211,7 +216,7 @@ export class ReplicaCluster {
       clusterId: 'c0ffee00c0ffee00c0ffee00c0ffee00' as ClusterId,
       clusterName: 'test',
       epoch: 1 as Epoch,
-      featureLevel,
+      featureLevel: SUPPORTED_LEVELS.max,
       hashKey: { low: 1, high: 2 },
       nodes: this.nodes.map((node) => ({
         nodeId: node?.nodeId as NodeId,

@@ -148,11 +148,10 @@ describe('a restore', () => {
   it('restores grace periods, and skips entries whose tag was invalidated', async () => {
     const world = new BackupWorld(5)
     const { snapshots } = world
-    expect((await world.create()).format).toBe(1)
     const endMs = snapshots.time.wallMs() + 500_000
     snapshots.set(1, 2, endMs, 60_000)
     snapshots.invalidate(0, 'one')
-    expect((await world.create({ name: 'two' })).format).toBe(2)
+    expect((await world.create({ name: 'two' })).format).toBe(6)
     const target = new RecordingTarget([...snapshots.source.regions()])
     await restore(world, target, { name: 'two' })
     const graceful = target.written.filter(({ entry }) => entry.graceMs > 0)

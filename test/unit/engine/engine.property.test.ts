@@ -47,9 +47,7 @@ class Run {
       memory: this.memory,
       segmentBytes: 128 * 1024,
     })
-    this.engine.uses.areReported = true
     this.engine.uses.beginBatch = () => this.nowMs
-    this.engine.keepsValueVersions = true
     this.noise = Buffer.alloc(400_000)
     for (let i = 0; i < this.noise.length; i++) this.noise[i] = this.random.uint32()
     for (const [i, regionId] of REGIONS.entries()) {

@@ -88,13 +88,8 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'ttls.txt': ttlSamples,
 }
 
-/**
- * Maps a golden file to a newer file that holds some of the same samples with an added field. The samples in the older
- * file must still be readable.
- */
-const EXTENDED: Readonly<Record<string, string>> = {
-  'snapshots-2.txt': 'tag-ends.txt',
-}
+/** The stored samples that the current code writes differently, by file and name. The older form must stay readable. */
+const NEWER_FORMS = readGolden('newer-forms.txt')
 
 describe.each(Object.entries(FILES))('the golden file %s', (file, make) => {
   const golden = readGolden(file)
@@ -109,15 +104,18 @@ describe.each(Object.entries(FILES))('the golden file %s', (file, make) => {
     const lines = samples.map(({ name, bytes }) => [name, describeBytes(bytes)] as const)
     const missing = lines.filter(([name]) => !golden.has(name)).map((line) => line.join(': '))
     if (missing.length > 0) throw new Error(`to be added to ${file}:\n${missing.join('\n')}`)
-    const extended = [...readGolden(EXTENDED[file] ?? file)].filter(([name]) => golden.has(name))
-    expect(Object.fromEntries(lines)).toEqual(Object.fromEntries([...golden, ...extended]))
+    const expected = [...golden].map(([name, line]) => [name, NEWER_FORMS.get(`${file} ${name}`) ?? line])
+    expect(Object.fromEntries(lines)).toEqual(Object.fromEntries(expected))
   })
 
   it('can be decoded by the current code', async () => {
     for (const { name, bytes, read, value } of samples) {
       if (read === undefined) continue
       const found = await read(bytesOf(golden.get(name) ?? '') ?? bytes)
-      expect([name, found]).toEqual([name, value])
+      if (NEWER_FORMS.has(`${file} ${name}`)) {
+        expect([name, Object.keys(found as object)]).toEqual([name, Object.keys(value as object)])
+        expect([name, await read(bytes)]).toEqual([name, value])
+      } else expect([name, found]).toEqual([name, value])
     }
   })
 })

@@ -5,7 +5,7 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { readUses } from '../../../src/kernel/uses.ts'
 import { writeUsesFrame } from '../../../src/replication/followers/use-reports.ts'
-import { FIRST_LEVEL, type LevelRange } from '../../../src/wire/feature-levels.ts'
+import { type LevelRange } from '../../../src/wire/feature-levels.ts'
 import { beginFrame, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
 import {
   decodeError,
@@ -130,11 +130,8 @@ function frame<T>(name: string, message: Uint8Array, read: (r: ByteReader) => T,
   return { name, bytes: openFrame(message), read: (body) => read(new ByteReader(body, 1)), value }
 }
 
-/**
- * Returns two samples of a handshake frame between nodes: the form of releases without feature levels, and the current
- * form.
- */
-function withAndWithoutLevels<T extends object>(
+/** Returns the sample of a handshake frame between nodes. */
+function withLevels<T extends object>(
   name: string,
   message: Uint8Array,
   read: (r: ByteReader) => T,
@@ -143,12 +140,6 @@ function withAndWithoutLevels<T extends object>(
   const { bytes } = frame(name, message, read, value)
   const short = bytes.subarray(0, -LEVELS_BYTES)
   return [
-    {
-      name,
-      bytes: short,
-      read: (body) => read(new ByteReader(body, 1)),
-      value: { ...value, levels: FIRST_LEVEL },
-    },
     {
       name: `${name} with levels`,
       // The range of feature levels is fixed, so that the sample does not change with new releases.
@@ -234,14 +225,9 @@ function handshakes(): Sample[] {
     frame('HELLO bulk', encodeHello({ ...hello, lane: 'bulk' }), decodeHello, { ...hello, lane: 'bulk' }),
     frame('WELCOME', encodeWelcome(welcome), decodeWelcome, welcome),
     ...Object.values(lanes).flatMap((lane) =>
-      withAndWithoutLevels(
-        `PEER_HELLO ${lane}`,
-        encodePeerHello(peerHello(lane)),
-        decodePeerHello,
-        peerHello(lane),
-      ),
+      withLevels(`PEER_HELLO ${lane}`, encodePeerHello(peerHello(lane)), decodePeerHello, peerHello(lane)),
     ),
-    ...withAndWithoutLevels('PEER_WELCOME', encodePeerWelcome(peerWelcome), decodePeerWelcome, peerWelcome),
+    ...withLevels('PEER_WELCOME', encodePeerWelcome(peerWelcome), decodePeerWelcome, peerWelcome),
     ...proofs({ ...peerHello('control'), levels: { min: 1, max: 5 } }),
     ...Object.keys(ERROR_KINDS).map((code) =>
       frame(

@@ -61,7 +61,6 @@ class Bench {
       },
       engine: { invalidationStamps: { changes: 0 } },
       operations: this.operations,
-      topology: { supports: () => false },
       clock: { monotonicMs: () => this.nowMs, wallMs: () => 1e12 },
       faults: {
         reportLag: (_: Replica, member: FollowerProgress, why: string) => {

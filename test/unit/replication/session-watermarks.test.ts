@@ -6,24 +6,23 @@ import type { NodeState } from '../../../src/replication/state/node-state.ts'
 
 const ID = '0100000002000000'
 
-function nodeAt(nowMs: number, isSupported = true): NodeState {
-  const [clock, topology] = [{ monotonicMs: () => nowMs }, { supports: () => isSupported }]
-  return { clock, topology, operations: new OperationTable() } as unknown as NodeState
+function nodeAt(nowMs: number): NodeState {
+  const clock = { monotonicMs: () => nowMs }
+  return { clock, operations: new OperationTable() } as unknown as NodeState
 }
 
 const merge = (node: NodeState, hex: string) =>
   mergeWatermark(node, new ByteReader(Buffer.from(ID + hex, 'hex')))
 
 it.each([
-  ['an active session', true, 4, 128, '8001', 0],
-  ['an idle session', true, 300, 128, '8000ac028001', 300],
-  ['an idle session with the watermark 0', true, 300, 0, '8000ac0200', 300],
-  ['a session without writes', true, Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
-  ['an idle session below feature level 9', false, 300, 128, '8001', 0],
+  ['an active session', 4, 128, '8001', 0],
+  ['an idle session', 300, 128, '8000ac028001', 300],
+  ['an idle session with the watermark 0', 300, 0, '8000ac0200', 300],
+  ['a session without writes', Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
 ])(
   'a node can tell a peer the oldest unfinished write of %s',
-  (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
-    const sender = nodeAt(5000, isSupported)
+  (_name, idleMs, watermark, hex, receivedIdleMs) => {
+    const sender = nodeAt(5000)
     const w = new ByteWriter()
     writeWatermark(
       sender,

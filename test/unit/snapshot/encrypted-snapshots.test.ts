@@ -2,7 +2,6 @@
 
 import { expect, it } from 'vitest'
 import { partitionKey } from '../../../src/snapshot/layout.ts'
-import { FORMAT_SEALED } from '../../../src/snapshot/manifest.ts'
 import { simulatedSnapshotStore } from '../../../src/testing/simulated-snapshot-store.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { BackupWorld } from '../../support/backup/backup-world.ts'
@@ -20,8 +19,7 @@ function changed(seed: number): SnapshotWorld {
 it('an encrypted snapshot can be read with its key, even after a key rotation', async () => {
   const world = changed(1)
   const first = await world.open(await compressionWith(['k1'], world.time))
-  const { id, format } = await world.create(first)
-  expect(format).toBe(FORMAT_SEALED)
+  const { id } = await world.create(first)
   const sealed = new Map(world.sealed)
   for (let i = 0; i < 50; i++) world.mutate(i % 2)
   expect((await world.create(first)).kind).toBe('incremental')
@@ -71,7 +69,7 @@ it('an encrypted backup can be read only with its key', async () => {
   const time = new VirtualTime()
   const world = new BackupWorld(1, {}, await compressionWith(['k1'], time))
   const manifest = await world.create()
-  expect(manifest).toMatchObject({ format: 4, sealedWith: [{ key: 'k1' }] })
+  expect(manifest).toMatchObject({ format: 6, sealedWith: [{ key: 'k1' }] })
   for (const [partition, content] of await world.read())
     expect(content).toEqual(world.snapshots.sealed.get(partition))
   expect((await world.verify()).isGood).toBe(true)

@@ -4,6 +4,7 @@
  * recovered after data loss.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import assert from 'node:assert/strict'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -49,7 +50,7 @@ class World {
   #starts = 0
 
   constructor(nodes: number, broken?: BrokenRules) {
-    this.topology = { ...makeTopology({ nodes, partitions: 4 }), featureLevel: 4 }
+    this.topology = makeTopology({ nodes, partitions: 4 })
     this.broken = broken
     this.acknowledged = this.topology.partitions.map(() => new Set())
     this.serving = this.topology.partitions.map(({ partitionEpoch }) => partitionEpoch)
@@ -82,12 +83,17 @@ class World {
         return
       case 6:
         if (node.state !== 'failed') return
-        this.commit([{ kind: 'NodeJoined', levelMax: 4, node: withoutState(node) }])
+        this.commit([{ kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node: withoutState(node) }])
         return
       case 7:
         // Restarts the node, whether or not it was marked as failed before.
         this.commit([
-          { kind: 'NodeRestarted', levelMax: 4, old: process, node: this.#newIncarnation(node.nodeId) },
+          {
+            kind: 'NodeRestarted',
+            levelMax: SUPPORTED_LEVELS.max,
+            old: process,
+            node: this.#newIncarnation(node.nodeId),
+          },
         ])
         return
       case 8:
@@ -120,7 +126,9 @@ class World {
         this.commit([{ kind: 'NodeRemoved', process }])
         return
       case 17:
-        this.commit([{ kind: 'NodeJoined', levelMax: 4, node: this.#newIncarnation(`m${b % 3}`) }])
+        this.commit([
+          { kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node: this.#newIncarnation(`m${b % 3}`) },
+        ])
         return
       case 18:
         this.#recover(p)
@@ -138,7 +146,7 @@ class World {
       case 24: {
         const failed = this.topology.nodes.find(({ state }) => state === 'failed')
         if (failed !== undefined)
-          this.commit([{ kind: 'NodeJoined', levelMax: 4, node: withoutState(failed) }])
+          this.commit([{ kind: 'NodeJoined', levelMax: SUPPORTED_LEVELS.max, node: withoutState(failed) }])
         return
       }
       case 25:

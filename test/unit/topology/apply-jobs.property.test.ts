@@ -6,6 +6,7 @@
  * - Every topology and every change survives encoding and decoding.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
@@ -149,7 +150,12 @@ class World {
       default:
         if (node.state === 'failed') {
           const incarnation = `i${b}.${++this.#starts}` as Incarnation
-          return { kind: 'NodeRestarted', old: owner, node: omitState(nodeNamed(node.nodeId, incarnation)) }
+          return {
+            kind: 'NodeRestarted',
+            levelMax: SUPPORTED_LEVELS.max,
+            old: owner,
+            node: omitState(nodeNamed(node.nodeId, incarnation)),
+          }
         }
         if (this.topology.nodes.filter(({ state }) => state === 'active').length < 2) return undefined
         return { kind: 'NodeFailed', process: owner }

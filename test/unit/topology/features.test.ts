@@ -27,7 +27,7 @@ import {
 } from '../../../src/wire/peers/peer-frames.ts'
 import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 
-const FIRST = makeTopology({ nodes: 3 })
+const { featureLevel: _level, ...FIRST } = makeTopology({ nodes: 3 })
 const SECOND: Topology = { ...FIRST, featureLevel: 2 }
 const { min: MIN } = SUPPORTED_LEVELS
 const CURRENT: Topology = { ...FIRST, featureLevel: MIN }

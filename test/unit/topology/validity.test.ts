@@ -3,6 +3,7 @@
  * The other tests cover the failure sequences that make the rule necessary.
  */
 
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { describe, expect, it } from 'vitest'
 import { applyAll, applyChange, isRefused } from '../../../src/topology/apply-change.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
@@ -70,7 +71,11 @@ const failed = (topology: Topology, node: number): TopologyChange => {
   return { kind: 'NodeFailed', process: process(topology, node) }
 }
 const back = (topology: Topology, node: number): TopologyChange => {
-  return { kind: 'NodeJoined', node: topology.nodes[node] as Topology['nodes'][number] }
+  return {
+    kind: 'NodeJoined',
+    levelMax: SUPPORTED_LEVELS.max,
+    node: topology.nodes[node] as Topology['nodes'][number],
+  }
 }
 
 describe('a partition', () => {
@@ -224,6 +229,7 @@ describe('a topology change', () => {
   )
   const later = commit(START, {
     kind: 'NodeRestarted',
+    levelMax: SUPPORTED_LEVELS.max,
     old: process(START, A),
     node: { ...(START.nodes[A] as Topology['nodes'][number]), incarnation: 'later' as never },
   })
@@ -299,7 +305,12 @@ describe('a restarted node', () => {
     incarnation: 'later' as never,
     address: 'new:1',
   }
-  const restarted = commit(START, { kind: 'NodeRestarted', old: process(START, A), node })
+  const restarted = commit(START, {
+    kind: 'NodeRestarted',
+    levelMax: SUPPORTED_LEVELS.max,
+    old: process(START, A),
+    node,
+  })
 
   it('gets a new index in the node list while a partition still refers to its old incarnation', () => {
     expect(restarted.nodes[A]?.state).toBe('gone')
@@ -312,6 +323,7 @@ describe('a restarted node', () => {
     const settled = commit(restarted, { kind: 'Settled', partitions: [at(restarted, A)] })
     const again = commit(settled, {
       kind: 'NodeRestarted',
+      levelMax: SUPPORTED_LEVELS.max,
       old: process(settled, 5),
       node: { ...node, incarnation: 'third' as never },
     })

@@ -11,7 +11,6 @@ import { Outcome } from '../../../../src/replication/state/clients/outcome.ts'
 import type { Replica } from '../../../../src/replication/state/replicas/replica.ts'
 import { ReplicaTable } from '../../../../src/replication/state/replicas/replica-table.ts'
 import { createTestCluster } from '../../../../src/testing/test-cluster.ts'
-import { SUPPORTED_LEVELS } from '../../../../src/wire/feature-levels.ts'
 import { DurabilityCode, Flag, Opcode, writeOperationStart } from '../../../../src/wire/operations.ts'
 import { readCovered, writeAsked } from '../../../../src/wire/searches.ts'
 import { partitionOfKey, text } from '../../../support/clusters/cluster-bench.ts'
@@ -55,8 +54,7 @@ describe('repeated key searches over the same partitions', () => {
    * @returns the replica of a partition that is neither the first nor the last in `FIRST_NODE_PARTITIONS`
    */
   async function start(): Promise<Replica> {
-    const featureLevel = SUPPORTED_LEVELS.max
-    cluster = new ReplicaCluster({ partitions: PARTITIONS, featureLevel, network: { slowShare: 0 } })
+    cluster = new ReplicaCluster({ partitions: PARTITIONS, network: { slowShare: 0 } })
     await cluster.start()
     client = await cluster.client(0)
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [] })
