@@ -103,6 +103,8 @@ describe('reads', () => {
 
   it('a node that is isolated from the voters refuses reads without allowStale', async () => {
     await start()
+    // The followers would otherwise replace their silent primary.
+    cluster.register.refuses = () => true
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
     cluster.cut(0, 1)

@@ -292,6 +292,9 @@ class IncomingPeerStream implements FrameHandler {
       case FrameType.replicate:
         this.#receiver?.replicate(body)
         return
+      case FrameType.recordValue:
+        this.#receiver?.onValueChunk(body)
+        return
       case FrameType.stage: {
         const chunk = decodeStage(r)
         const result = replicator.largeValuesIn.chunk(this.#index(), chunk, body)

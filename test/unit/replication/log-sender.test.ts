@@ -1,5 +1,7 @@
 /** Tests `LogSender`, which sends a primary's log to one peer. The test plays the peer. */
 
+import { mergeWatermark } from '../../../src/replication/followers/session-watermarks.ts'
+import type { NodeState } from '../../../src/replication/state/node-state.ts'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -133,10 +135,10 @@ class Bench {
       const r = new ByteReader(body, 1)
       const number = r.uint32()
       r.float64()
+      const follower = { clock: { monotonicMs: () => 0 }, operations: new OperationTable() } as NodeState
       const sessions = Array.from({ length: r.varint() }, () => {
-        const low = r.uint32()
-        r.uint32()
-        return [low, r.varint()] as const
+        const { low, watermark } = mergeWatermark(follower, r)
+        return [low, watermark] as const
       })
       const records: Frame['records'][number][] = []
       while (r.remaining > 0) {
