@@ -11,18 +11,18 @@ const SINGLE_LIMIT_HEX = `01006c7200${'00'.repeat(17)}000000000000904002`
 /** The same state in the format for several limits, which also stores the length of the window. */
 const MULTI_LIMIT_HEX = `01006c72ff80dddb011f${SINGLE_LIMIT_HEX}`
 
-function hexOf(limits: KeyLimits, hasSeveral: boolean): string {
+function hexOf(limits: KeyLimits): string {
   const w = new ByteWriter(64)
-  limits.write(w, hasSeveral)
+  limits.write(w)
   return Buffer.from(w.toBytes()).toString('hex')
 }
 
 it.each([SINGLE_LIMIT_HEX, MULTI_LIMIT_HEX])(
-  'the stored rate-limit state %s is read correctly, and can be written in the old and the new format',
+  'the stored rate-limit state %s is read correctly, and is written in the format for several limits',
   (hex) => {
     const limits = KeyLimits.read(Buffer.from(hex, 'hex'), HOURLY.windowMs)
     expect(limits.decide({ ...HOURLY, cost: 0 }, NOW_MS).remaining).toBe(3)
-    expect([hexOf(limits, false), hexOf(limits, true)]).toEqual([SINGLE_LIMIT_HEX, MULTI_LIMIT_HEX])
+    expect(hexOf(limits)).toBe(MULTI_LIMIT_HEX)
   },
 )
 
