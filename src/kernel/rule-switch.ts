@@ -400,8 +400,6 @@ export const RULES = [
   'earliest-stale-end',
   /** A snapshot includes the node's table of tag invalidations (R129). */
   'snapshot-has-marks',
-  /** The node-wide table of tag invalidations is used only once the cluster's feature level supports it (R130). */
-  'marks-need-level',
   /** A caller invalidates only entries that it may delete (R131). */
   'invalidation-within-grants',
   /**

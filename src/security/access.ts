@@ -160,8 +160,6 @@ export class Access {
 export class AccessTable {
   /** A counter that increases whenever the access rules change. */
   version = 0
-  /** Whether every node supports restricting individual entries to certain roles. */
-  hasReservations = false
   #rules: readonly AccessRule[] = []
   #regions: readonly RegionRecord[] = []
   readonly #byRoles = new Map<string, Access>()

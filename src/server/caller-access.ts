@@ -82,16 +82,11 @@ export class CallerAccess {
     this.#update()
   }
 
-  /** Refuses to reserve an entry for roles unless callers are authenticated and every node enforces reservations. */
+  /** Refuses to reserve an entry for roles unless callers are authenticated. */
   #checkReservation(op: Operation, body: Uint8Array): void {
     if (!this.#ports.requiresAuthentication || this.#identity?.proof === 'open')
       throw invalidArgument(
         'accessControl has no effect, because this cluster does not authenticate its callers: configure `auth` first',
-      )
-    if (this.#table?.hasReservations !== true)
-      throw new CacheError(
-        'UNSUPPORTED',
-        'accessControl can be used once every node runs a release that supports it: finish the upgrade',
       )
     if (op.opcode === Opcode.atomic) {
       const reader = new ByteReader(body, op.valueStart, op.valueEnd)

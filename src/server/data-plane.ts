@@ -21,7 +21,6 @@ import type { Uncompress } from '../replication/primary/atomic-group.ts'
 import { Replicator, type ReplicatorPorts } from '../replication/replicator.ts'
 import type { ClusterPort } from '../replication/state/cluster/cluster-port.ts'
 import { AccessTable } from '../security/access.ts'
-import { isSupported } from '../topology/feature-levels/features.ts'
 import { changedPartitions, writePartitionChanges } from '../topology/partition-changes.ts'
 import { RecordEncoder } from '../topology/record-encoder.ts'
 import { NO_SECURITY } from '../topology/security-record.ts'
@@ -243,7 +242,6 @@ export class DataPlane<Features extends PlanePorts = PlanePorts> {
 
   #adoptAccessRules(topology: Topology): void {
     const { security, regions } = topology
-    this.access.hasReservations = isSupported(topology, 'security')
     const { rules } = security ?? NO_SECURITY
     this.access.adopt(rules.length > 0 ? rules : (this.#ports.options.access ?? rules), regions)
   }

@@ -23,7 +23,6 @@ import type { Replicator } from '../replication/replicator.ts'
 import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
-import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import { specOf } from '../wire/operation-specs.ts'
 import { Flag, Opcode, type Operation, ReadCode } from '../wire/operations.ts'
@@ -301,20 +300,9 @@ export class Dispatcher {
 
   /** The replica that a write goes to. @throws CacheError when this node is not its primary */
   primaryForWrite(op: Operation, body: Uint8Array): Replica {
-    const { replicator, limits } = this.#ports
+    const { limits } = this.#ports
     if (op.opcode === Opcode.clear || op.opcode === Opcode.invalidate) {
       this.replicas.checkPartition(op)
-      const { topology } = replicator
-      if (
-        op.opcode === Opcode.invalidate &&
-        topology !== undefined &&
-        !isSupported(topology, 'tagInvalidations')
-      ) {
-        throw new CacheError(
-          'UNSUPPORTED',
-          'tags can be invalidated once every node runs a release that supports it: finish the upgrade',
-        )
-      }
       return this.replicas.primaryOf(op.partition, op)
     }
     checkWrite(op, limits)

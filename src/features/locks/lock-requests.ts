@@ -8,7 +8,6 @@ import { Outcome } from '../../replication/state/clients/outcome.ts'
 import { May } from '../../security/access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import { ReplicaAccess } from '../../server/replica-access.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import { Opcode } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
@@ -38,13 +37,6 @@ export class LockRequests {
   execute(context: OperationContext): void {
     const { op, body, requestId, results: w, sink, timeoutMs, canWait, access } = context
     const { replicator, locks, clock } = this.#ports
-    const { topology } = replicator
-    if (topology !== undefined && !isSupported(topology, 'locks')) {
-      throw new CacheError(
-        'UNSUPPORTED',
-        'locks can be used once every node runs a release that supports them: finish the upgrade',
-      )
-    }
     if (op.opcode === Opcode.locks) {
       const replica = this.#replicas.namedPrimary(op)
       const grants = access.keys(op.regionId)

@@ -351,7 +351,7 @@ export class Locks {
     value.clear()
     writeAttempt(value, attempt)
     value.varint(ttlMs)
-    if (this.#parts.topology.supports('lockHolders')) writeClientName(value, waiter.clientName)
+    writeClientName(value, waiter.clientName)
     try {
       this.#store(replica, lockRegionOf(name.regionId), name.key, outcome)
     } catch (error) {

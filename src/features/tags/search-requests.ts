@@ -21,7 +21,6 @@ import { May } from '../../security/access.ts'
 import type { CallerAccess } from '../../server/caller-access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
 import { unknownRegion } from '../../server/replica-access.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../../wire/operations.ts'
 import { AskedLists } from '../../wire/searches.ts'
 import { ANNOUNCEMENT, type Announcement, decode } from '../../wire/site-requests.ts'
@@ -60,7 +59,6 @@ export class SearchRequests {
   readonly #keyBuffer = new ByteWriter(256)
   readonly #partitionLists = new AskedLists()
   // The following flags are false only in tests that break their rules.
-  readonly #checksFeatureLevel: boolean
   readonly #checksGrants: boolean
   readonly #scopesInvalidationStamps: boolean
 
@@ -68,7 +66,6 @@ export class SearchRequests {
     const { brokenRules } = ports
     this.#ports = ports
     this.#engine = ports.engine
-    this.#checksFeatureLevel = isRuleEnabled(brokenRules, 'marks-need-level')
     this.#checksGrants = isRuleEnabled(brokenRules, 'invalidation-within-grants')
     this.#scopesInvalidationStamps = isRuleEnabled(brokenRules, 'mark-within-grants')
   }
@@ -110,8 +107,6 @@ export class SearchRequests {
     // partition forwards to those sites.
     if (op.opcode === Opcode.invalidateTags && sendsToSites)
       throw new CacheError('UNSUPPORTED', 'the region has other sites: use ANNOUNCE or INVALIDATE')
-    if (!isSupported(topology, 'tagMarks') && this.#checksFeatureLevel)
-      throw new CacheError('UNSUPPORTED', 'not every node knows this operation yet: use INVALIDATE')
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     this.#ports.tagInvalidator.invalidate({
       // The fields are listed, because `...request` would take several times as long.

@@ -3,14 +3,12 @@
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import * as is from '../../kernel/shapes.ts'
-import { levelOf, levelOfSetting } from '../../topology/feature-levels/features.ts'
 import { type Mistake, mistakesIn, refuseMistakes } from '../../topology/region-checks.ts'
 import {
   FIXED_SETTINGS,
   type GivenSettings,
   newSettings,
   REGION_SETTINGS,
-  type RegionSettings,
   SETTINGS,
   settingOf,
   withSettings,
@@ -27,7 +25,7 @@ export function buildNewRegion(
 ): Omit<RegionRecord, 'regionId'> {
   checkName('region', name)
   checkSettings(name, requestedSettings, requestedSettings.write, replicationFactor)
-  return { name, group, ...requireSupported(topology, newSettings(requestedSettings, replicationFactor)) }
+  return { name, group, ...newSettings(requestedSettings, replicationFactor) }
 }
 
 /**
@@ -60,7 +58,7 @@ export function buildAlteredRegion(
     regionId: currentRegion.regionId,
     name,
     group: currentRegion.group,
-    ...requireSupported(topology, settings),
+    ...settings,
   }
 }
 
@@ -101,13 +99,4 @@ function mayBeStored({ setting, found: value }: Mistake, hasStore: boolean): boo
   if (setting === 'maxPendingBytes') return hasStore ? value !== 0 : value === 0
   if (setting === 'maxEntryBytes') return value >= 4096
   return setting === 'sizeBytes' || setting === 'maxEntries'
-}
-
-function requireSupported(topology: Topology, settings: RegionSettings): RegionSettings {
-  const unsupported = REGION_SETTINGS.find((name) => levelOfSetting(settings, name) > levelOf(topology))
-  if (unsupported === undefined) return settings
-  throw new CacheError(
-    'UNSUPPORTED',
-    `\`${SETTINGS[unsupported].option}: ${settings[unsupported]}\` can be used once every node runs a release that supports it: finish the upgrade`,
-  )
 }

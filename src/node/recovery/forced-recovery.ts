@@ -11,7 +11,6 @@
  */
 
 import type { Topic } from '../../control/node-calls.ts'
-import { ownLevels } from '../../control/node-options.ts'
 import {
   acceptedSettings,
   forcedRecord,
@@ -24,7 +23,6 @@ import { randomHex } from '../../kernel/random.ts'
 import * as is from '../../kernel/shapes.ts'
 import { SELF_FENCING_AFTER_MS } from '../../kernel/timing/failure-times.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
-import { isInLevel } from '../../topology/feature-levels/features.ts'
 import { majorityOf, type Topology } from '../../topology/topology.ts'
 import type { AdminApi, ForceRecoveryReply, ForceRecoveryRequest } from '../../wire/services/admin.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
@@ -170,8 +168,6 @@ export class ForcedRecovery implements Partial<AdminApi> {
 
   #report(epoch: number, from: number): SurveyReply {
     const { control, dataPlane, options } = this.#node
-    if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
-      throw new CacheError('UNSUPPORTED', 'the feature level is too low')
     // A replacement node with an empty disk counts as absent. It has no data to recover, and may never get the topology
     // without a majority.
     if (control.topology === undefined)

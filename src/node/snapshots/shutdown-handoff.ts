@@ -30,7 +30,6 @@ import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/timing/sleep.ts'
 import type { Liveness } from '../../membership/liveness.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { KEPT_WAIT_MS } from '../../topology/kept-partitions.ts'
 import {
   isUp,
@@ -161,10 +160,7 @@ export class ShutdownHandoff {
       return `${count} partitions were not handed over in time, and start over if the cluster goes on without this node: raise snapshots.stopTimeout, or drain the node first`
     if (!this.#isSnapshotSaved)
       return `${count} partitions are neither handed over nor saved, and lose their latest entries: repair the disk of the snapshots, and start the node again`
-    const why = isSupported(this.#plane.topology, 'keptPartitions')
-      ? 'the voters have not recorded that in time'
-      : 'the cluster waits longer only once all nodes are upgraded'
-    return `${count} partitions were not handed over, because no other node has room for them, or can take them with its settings. They do not serve, and lose their entries unless this node is back within 10 s, since ${why}: start it again at once`
+    return `${count} partitions were not handed over, because no other node has room for them, or can take them with its settings. They do not serve, and lose their entries unless this node is back within 10 s, since the voters have not recorded that in time: start it again at once`
   }
 
   #step(): void {
@@ -224,7 +220,6 @@ export class ShutdownHandoff {
   /** The partitions that must wait for the return of `node`, but that the topology does not list as kept by it yet. */
   #unrecordedKeptPartitions(node: NodeIndex): number[] {
     const { topology } = this.#plane
-    if (!isSupported(topology, 'keptPartitions')) return []
     if (!this.#isSnapshotSaved && node === this.#plane.replicator.self) return []
     const recorded = this.#recordedKeptPartitions(node)
     return this.#dependentPartitions().filter((partition) => {

@@ -1,7 +1,7 @@
 /**
  * Defines the features of each feature level of a cluster.
  *
- * Nodes of several releases work together while a cluster is upgraded. The cluster has one level, which every member
+ * Nodes of two releases work together while a cluster is upgraded. The cluster has one level, which every member
  * supports. Whatever a release adds to the topology changes, the topology record, the log or the frames between nodes
  * belongs to a level, and is not used before the record has that level. A commit raises the level once every member has
  * announced the new level (control/level-watch.ts). The level never falls.
@@ -26,16 +26,15 @@ import type { TopologyChange } from '../changes.ts'
 import { isEarlyPolicy, REGION_SETTINGS, type RegionSettings, type SettingName } from '../region-settings.ts'
 import type { Topology } from '../topology.ts'
 
-/** The level from which a feature may be used. */
+/**
+ * The level from which a feature may be used. A running cluster has at least `SUPPORTED_LEVELS.min`, so a feature up to
+ * that level is listed only if it changes the stored record or a stored vote.
+ */
 const LEVEL_OF = {
   /**
    * The topology record contains its feature level, and a joining process announces the highest level that it supports.
    */
   levelInRecord: 2,
-  /** An entry can have a grace period, during which it stays available as a stale value. */
-  grace: 3,
-  /** Invalidations of tags are logged and copied with the data. */
-  tagInvalidations: 3,
   /**
    * An unresponsive process can be removed from individual partitions without being declared dead (change
    * SilentRemoved, frames SILENCE and SILENT).
@@ -48,13 +47,6 @@ const LEVEL_OF = {
    * near caches.
    */
   coherentRegions: 5,
-  /**
-   * When an entry is copied to another node, the copy also names the version at which the value was written. That
-   * version differs from the entry's version if only the expiry has changed since.
-   */
-  valueVersions: 5,
-  /** Locks are entries of hidden regions (replication/state/regions/hidden-regions.ts). */
-  locks: 5,
   /** The topology record holds access rules and revoked credentials (security-record.ts). */
   security: 6,
   /**
@@ -62,33 +54,15 @@ const LEVEL_OF = {
    * (control/recovery/lineage.ts).
    */
   forcedRecovery: 7,
-  /**
-   * Each node tells each primary how much of the node's memory that primary's partitions may use (frame MEMORY_QUOTA).
-   */
-  allowances: 7,
   /** The topology records manual failovers, in which an operator takes the primary roles away from a node. */
   failovers: 7,
   /** A placement group can be restricted to certain nodes, and its replication factor and nodes can be changed. */
   groupPlacing: 7,
   /**
-   * Tag invalidations and writes carry logical timestamps, which show whether an entry was written before an
-   * invalidation. Nodes exchange the timestamps of the invalidations.
-   */
-  tagMarks: 7,
-  /** A key can have several rate limits, each with its own state (features/rate-limits/key-limits.ts). */
-  severalLimits: 7,
-  /**
    * Regions can write to a database. The topology holds each region's write mode, and the log tracks the writes that
    * have not reached the database yet.
    */
   stores: 7,
-  /**
-   * The id of a new cluster contains the cluster's creation time. The fencing tokens of its locks count up from that
-   * time (cluster-id.ts).
-   */
-  foundingTime: 7,
-  /** A stored lock includes the name and address of the client that holds it. */
-  lockHolders: 7,
   /** The topology record holds the alert rules that were set at run time (alerts.ts). */
   alerts: 7,
   /**
@@ -98,17 +72,6 @@ const LEVEL_OF = {
   sites: 7,
   /** Regions can use the eviction policies s3-fifo and w-tinylfu, and can limit the size of an entry. */
   admission: 7,
-  /** Replicas compare their values on request (frames VERIFY and VERIFIED). */
-  contentCheck: 8,
-  /**
-   * Clearing a region can hide the entries at once, and then remove them in small, logged steps
-   * (replication/primary/clear-steps.ts).
-   */
-  clearSteps: 8,
-  /** A medium-sized value is sent to followers together with its log record (frame RECORD_VALUE). */
-  recordValues: 8,
-  /** The log may hold the answer of an operation that changed nothing (replication/primary/recorded-answers.ts). */
-  recordedAnswers: 9,
   /**
    * A node's record lists the partitions that wait for the node to return after a graceful stop (kept-partitions.ts).
    */
@@ -118,16 +81,8 @@ const LEVEL_OF = {
    * (abandoned-ranges.ts).
    */
   abandonedRanges: 9,
-  /** Nodes tell each other how long a client session has been idle (replication/followers/session-watermarks.ts). */
-  sessionIdleTimes: 9,
-  /** Primaries tell their followers which entries were read (frame USES). */
-  useTimes: 10,
   /** The record has the access rules of the configuration that was last applied (security-record.ts). */
   appliedRules: 10,
-  /** A new primary waits for the subscribers of the previous one (features/messages/subscriber-handover.ts). */
-  subscriberHandover: 10,
-  /** A primary may ask its followers to compare a short slice of entries (`isShort` of the frame VERIFY). */
-  shortVerify: 10,
   /** The topology and the votes in a node's data directory have checksums (consensus/consensus-store.ts). */
   checksums: 11,
   /** An entry's time to live is recorded if its other times do not imply it (replication/log/own-ttl.ts). */
@@ -177,7 +132,7 @@ export function isInLevel(level: number, feature: Feature): boolean {
 }
 
 /** Returns the lowest feature level that supports the region's value for this setting. */
-export function levelOfSetting(region: RegionSettings, name: SettingName): number {
+function levelOfSetting(region: RegionSettings, name: SettingName): number {
   if (name === 'policy') return isEarlyPolicy(region.policy) ? 1 : LEVEL_OF.admission
   const feature = FEATURE_OF_SETTING[name]
   return feature !== undefined && region[name] ? LEVEL_OF[feature] : 1

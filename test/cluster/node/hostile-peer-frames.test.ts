@@ -4,6 +4,7 @@
  * effects of the earlier frames.
  */
 
+import { NOTE_TO_OLDER_RELEASES } from '../../../src/topology/feature-levels/older-releases.ts'
 import { describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -136,7 +137,9 @@ describe('a node whose peers send hostile frames', () => {
     let adopted = 0
     for (let i = 0; i < sized(15, 1000); i++) {
       const node = await LoneNode.open({}, witness.log)
-      await node.learn(mutated(random, encodeTopology(node.topology, 'node'), 30))
+      await node.learn(
+        mutated(random, encodeTopology(node.topology, 'node'), NOTE_TO_OLDER_RELEASES.length + 32),
+      )
       expect(witness.bugs).toEqual([])
       const { state } = node.core.status()
       if (state !== 'starting') {

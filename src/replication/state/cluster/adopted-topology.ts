@@ -2,7 +2,6 @@
  * The topology on which this node's replication acts, and this node's position in it.
  */
 
-import { type Feature, isSupported } from '../../../topology/feature-levels/features.ts'
 import { hasAllCopies, lacksReplica } from '../../../topology/placement/redundancy.ts'
 import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 import { isBlocked } from '../../../topology/validity.ts'
@@ -11,10 +10,6 @@ export class AdoptedTopology {
   current: Topology | undefined
   /** This node's index in the topology, or −1 if this process has no role in it. */
   self: NodeIndex = -1
-
-  supports(feature: Feature): boolean {
-    return this.current !== undefined && isSupported(this.current, feature)
-  }
 
   nodeId(node: NodeIndex): string | undefined {
     return this.current?.nodes[node]?.nodeId
