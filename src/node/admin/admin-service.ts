@@ -249,7 +249,7 @@ export class AdminService implements Partial<api.AdminApi> {
     if (this.#topology().regions.some((region) => region.name === name))
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
     const groupRecord = findGroup(this.#topology(), group || 'default')
-    const region = buildNewRegion(this.#topology(), name, groupRecord, settings ?? {})
+    const region = buildNewRegion(name, groupRecord, settings ?? {})
     await this.#commit((topology) =>
       topology.regions.some((one) => one.name === name) ? [] : [{ kind: 'RegionCreated', region }],
     )

@@ -16,9 +16,8 @@ import {
 import type { GroupRecord, RegionRecord, Topology } from '../../topology/topology.ts'
 import { groupOf } from '../../topology/topology.ts'
 
-/** @throws CacheError INVALID_ARGUMENT for a wrong name or setting, UNSUPPORTED if a node is too old for a setting */
+/** @throws CacheError INVALID_ARGUMENT for a wrong name or setting */
 export function buildNewRegion(
-  topology: Topology,
   name: string,
   { name: group, replicationFactor }: GroupRecord,
   requestedSettings: GivenSettings,
@@ -30,7 +29,7 @@ export function buildNewRegion(
 
 /**
  * Returns the region with the given settings, or undefined if nothing changes.
- * @throws CacheError UNKNOWN_REGION, INVALID_ARGUMENT for a wrong setting, UNSUPPORTED if some node does not know it
+ * @throws CacheError UNKNOWN_REGION, INVALID_ARGUMENT for a wrong setting
  */
 export function buildAlteredRegion(
   topology: Topology,

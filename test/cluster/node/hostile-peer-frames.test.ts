@@ -4,7 +4,6 @@
  * effects of the earlier frames.
  */
 
-import { NOTE_TO_OLDER_RELEASES } from '../../../src/topology/feature-levels/older-releases.ts'
 import { describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -15,6 +14,7 @@ import {
   writeSetStart,
 } from '../../../src/replication/log/effects.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
+import { NOTE_TO_OLDER_RELEASES } from '../../../src/topology/feature-levels/older-releases.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import { type ControlMessage, encodeControl } from '../../../src/wire/peers/control-frames.ts'
 import {

@@ -3,12 +3,12 @@
  * copies differ.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { afterEach, describe, expect, it } from 'vitest'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Log } from '../../../src/kernel/log.ts'
 import type { Replicator } from '../../../src/replication/replicator.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 

@@ -3,7 +3,6 @@
  * outgoing streams frame by frame.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { DEFAULT_REGION, type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options.ts'
 import type { Incarnation, NodeId, RegionId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
@@ -13,6 +12,7 @@ import { NodeCore, type NodePorts } from '../../../src/node/node-core.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import {
   FRAME_HEADROOM,
   FrameType,

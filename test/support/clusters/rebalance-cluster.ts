@@ -4,7 +4,6 @@
  * Time passes in steps of 100 ms.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { expect } from 'vitest'
 import { wantedHandover } from '../../../src/control/rebalance/plan.ts'
 import { RebalanceDriver, type RebalanceOptions } from '../../../src/control/rebalance/rebalance-driver.ts'
@@ -14,6 +13,7 @@ import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { firstPartitions, firstRing, wantedPlacement } from '../../../src/topology/placement/placement.ts'
 import { isUp, type NodeRecord, type Topology } from '../../../src/topology/topology.ts'
 import { isBlocked } from '../../../src/topology/validity.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { makeTopology, nodeNamed, type TopologyShape } from './topologies.ts'
 
 const STEP_MS = 100

@@ -214,7 +214,7 @@ export class RawClient {
  * to the end.
  */
 function skipPayload(r: ByteReader, status: number, opcode: number): void {
-  if (status === Status.absent || status === Status.again) return
+  if (status === Status.absent || (status === Status.again && opcode !== Opcode.fetch)) return
   if (opcode === Opcode.lease || opcode === Opcode.invalidate) return
   if (opcode === Opcode.unlock || opcode === Opcode.extendLock) return
   if (opcode === Opcode.lock) {

@@ -4,11 +4,11 @@
  * decisions.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { isUp, type NodeRecord, type PartitionRecord } from '../../../src/topology/topology.ts'
 import { lacksValidSet } from '../../../src/topology/validity.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import type { ReplicaCluster } from './replica-cluster.ts'
 
 export interface DriverOptions {

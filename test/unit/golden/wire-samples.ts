@@ -5,7 +5,7 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { readUses } from '../../../src/kernel/uses.ts'
 import { writeUsesFrame } from '../../../src/replication/followers/use-reports.ts'
-import { type LevelRange } from '../../../src/wire/feature-levels.ts'
+import type { LevelRange } from '../../../src/wire/feature-levels.ts'
 import { beginFrame, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
 import {
   decodeError,

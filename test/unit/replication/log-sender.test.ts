@@ -1,13 +1,13 @@
 /** Tests `LogSender`, which sends a primary's log to one peer. The test plays the peer. */
 
-import { mergeWatermark } from '../../../src/replication/followers/session-watermarks.ts'
-import type { NodeState } from '../../../src/replication/state/node-state.ts'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { FrameStamps, LogSender, type LogSenderParts } from '../../../src/replication/followers/log-sender.ts'
+import { mergeWatermark } from '../../../src/replication/followers/session-watermarks.ts'
 import { ReplicationLog } from '../../../src/replication/log/replication-log.ts'
 import { OperationTable } from '../../../src/replication/state/clients/operation-table.ts'
+import type { NodeState } from '../../../src/replication/state/node-state.ts'
 import { Backlog } from '../../../src/replication/state/replicas/backlog.ts'
 import { type FollowerProgress, Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { Takeover } from '../../../src/replication/state/replicas/takeover.ts'

@@ -4,7 +4,6 @@
  * recovered after data loss.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import assert from 'node:assert/strict'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -22,6 +21,7 @@ import {
   type Topology,
 } from '../../../src/topology/topology.ts'
 import { isBlocked, isInUnsettledSet, lacksValidSet } from '../../../src/topology/validity.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -6,7 +6,6 @@
  * - Every topology and every change survives encoding and decoding.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
@@ -22,6 +21,7 @@ import {
   type RunName,
 } from '../../../src/topology/jobs.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -3,12 +3,12 @@
  * The other tests cover the failure sequences that make the rule necessary.
  */
 
-import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { describe, expect, it } from 'vitest'
 import { applyAll, applyChange, isRefused } from '../../../src/topology/apply-change.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import type { PartitionRecord, Topology, UnsettledSet } from '../../../src/topology/topology.ts'
 import { isBlocked, lacksValidSet, validInSync } from '../../../src/topology/validity.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 const [A, B, C, D, E] = [0, 1, 2, 3, 4]
