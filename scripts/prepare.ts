@@ -46,7 +46,13 @@ export class PrepareError extends Error {}
  * Installs the dependencies and builds dist, if necessary.
  * @throws PrepareError when npm or the compiler fails, after their output has been printed
  */
-export function prepare({ packages = true, build = true } = {}): void {
+export function prepare({
+  packages = true,
+  build = true,
+}: {
+  packages?: boolean
+  build?: boolean
+} = {}): void {
   if (!(packages && installNeeded()) && !(build && buildNeeded())) return
   using _lock = takeLock()
   if (packages && installNeeded()) install()
