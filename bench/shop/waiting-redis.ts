@@ -4,7 +4,7 @@ import { type Command, Redis } from 'ioredis'
 import { createClient, type RedisClientType } from 'redis'
 import { ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
-/** The write commands that BentoCache, connect-redis and the shop's scripts use. */
+/** The write commands that BentoCache and the shop's scripts use. */
 const WRITE_COMMANDS: ReadonlySet<string> = new Set(['set', 'del', 'unlink', 'expire', 'eval'])
 
 export class WaitingRedis extends Redis {
@@ -33,12 +33,11 @@ export function openNodeRedis(address: string, isReplicated: boolean): RedisClie
   if (!isReplicated) return client
   const writes = new ReplicatedWrites(address)
   client.once('end', () => writes.close())
-  const send = client.sendCommand.bind(client)
-  // Each command of the client passes through `sendCommand`.
-  client.sendCommand = <T>(...[command, options]: Parameters<typeof send>): Promise<T> => {
-    const [name = '', ...args] = command
-    if (!WRITE_COMMANDS.has(String(name).toLowerCase())) return send<T>(command, options)
-    return writes.write([String(name), ...args]) as Promise<T>
-  }
-  return client
+  // These are the three writes of connect-redis.
+  return Object.assign(client, {
+    set: (key: string, value: string, { expiration }: { expiration: { type: string; value: number } }) =>
+      writes.write(['set', key, value, expiration.type, expiration.value]),
+    expire: (key: string, seconds: number) => writes.write(['expire', key, seconds]),
+    del: (keys: string[]) => writes.write(['del', ...keys]),
+  })
 }

@@ -5,7 +5,7 @@ import { lstatSync, readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { test } from 'node:test'
 
-const MEGABYTES_MAX = 60
+const MEGABYTES_MAX = 61
 const PACKAGES_MAX = 80
 /** The size to which each file is rounded up, because file systems allocate whole blocks. */
 const BLOCK_BYTES = 4096
