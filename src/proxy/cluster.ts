@@ -64,17 +64,13 @@ export function clusterPorts(
   const tls = resolveTls(options.tls, process.env) ?? false
   const create = async (name: string, credentials: Pick<ProxyOptions, 'auth'>): Promise<void> => {
     const { connectAdmin } = await import('../admin/connect.ts')
-    const admin = await connectAdmin({ nodes, tls, timeout, connectTimeout, ...credentials })
-    try {
-      checkCluster((await admin.getStatus()).clusterName)
-      if ((await admin.regions.get(name)) !== undefined) return
-      await admin.regions.create(name).catch(async (error: unknown) => {
-        // Ignore the error if another proxy has created the region meanwhile.
-        if ((await admin.regions.get(name)) === undefined) throw error
-      })
-    } finally {
-      await admin.close()
-    }
+    await using admin = await connectAdmin({ nodes, tls, timeout, connectTimeout, ...credentials })
+    checkCluster((await admin.getStatus()).clusterName)
+    if ((await admin.regions.get(name)) !== undefined) return
+    await admin.regions.create(name).catch(async (error: unknown) => {
+      // Ignore the error if another proxy has created the region meanwhile.
+      if ((await admin.regions.get(name)) === undefined) throw error
+    })
   }
   return {
     passwords: isExposed ? 'required' : 'cluster',

@@ -61,14 +61,10 @@ export async function withCache(
   const settings = resolveSettings(await connectOptions(options, timeoutMs))
   const meant = await expectedClusterOf(options)
   const core = new RawClientCore(await portsOf(options), settings)
-  const client = new CacheClient<RawValue>(core, new RegionHandle(region, settings.keyPrefix))
-  try {
-    await core.contact()
-    requireExpectedCluster(meant, core.router.topology.clusterName)
-    await run({ client, topology: () => core.router.topology })
-  } finally {
-    await client.close()
-  }
+  await using client = new CacheClient<RawValue>(core, new RegionHandle(region, settings.keyPrefix))
+  await core.contact()
+  requireExpectedCluster(meant, core.router.topology.clusterName)
+  await run({ client, topology: () => core.router.topology })
 }
 
 /** Opens a client with encryption keys, as an application would. The caller must close the client. */

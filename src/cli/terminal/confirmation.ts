@@ -27,7 +27,7 @@ export function canAsk(): boolean {
 
 async function promptYesNo(question: string): Promise<boolean> {
   // Prompt on stderr, because stdout is reserved for the command's result.
-  const lines = createInterface({ input: process.stdin, output: process.stderr })
+  using lines = createInterface({ input: process.stdin, output: process.stderr })
   const stop = new AbortController()
   // Treat Ctrl-C and Ctrl-D as the answer "no".
   lines.once('SIGINT', () => lines.close()).once('close', () => stop.abort())
@@ -35,7 +35,5 @@ async function promptYesNo(question: string): Promise<boolean> {
     return /^\s*y(es)?\s*$/i.test(await lines.question(question, { signal: stop.signal }))
   } catch {
     return false
-  } finally {
-    lines.close()
   }
 }

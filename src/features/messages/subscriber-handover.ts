@@ -48,11 +48,8 @@ class Lead {
   opensAtMs = Number.POSITIVE_INFINITY
   end: { readonly epoch: number; readonly wasOpen: boolean; readonly subscriptions: Set<object> } | undefined
   timer: Timer | undefined
-  finish = (): void => {}
   /** Resolves once the lead has ended, and its subscribers and those of earlier primaries have moved. */
-  readonly finished: Promise<void> = new Promise((resolve) => {
-    this.finish = resolve
-  })
+  readonly finished: PromiseWithResolvers<void> = Promise.withResolvers()
 
   constructor(replica: Replica, firstEpoch: number) {
     this.replica = replica
@@ -168,7 +165,7 @@ export class SubscriberHandover {
     const replica = this.#ports.replicator.replica(partition)
     const lead = replica?.role === 'primary' ? this.#leadOf(replica) : this.#leads.get(partition)
     if (lead === undefined || lead.firstEpoch >= firstEpoch) return firstEpoch - 1
-    await lead.finished
+    await lead.finished.promise
     return lead.end?.epoch === firstEpoch - 1 && !lead.end.wasOpen ? lead.earlierEpoch : firstEpoch - 1
   }
 
@@ -191,6 +188,6 @@ export class SubscriberHandover {
     lead.timer?.cancel()
     lead.end?.subscriptions.clear()
     this.#ending.delete(lead)
-    lead.finish()
+    lead.finished.resolve()
   }
 }
