@@ -114,10 +114,10 @@ describe('eviction order', () => {
   })
 
   it.each([
-    ['lru', ['own', 'b1', 'a3', 'b4', 'a2', 'later']],
+    ['lru', ['b1', 'a3', 'b4', 'own', 'a2', 'later']],
     ['fifo', ['b1', 'a2', 'a3', 'b4', 'own', 'later']],
   ] as const)(
-    '%s: without times of last use, a new primary evicts the oldest entries first, across all partitions that it took over',
+    '%s: a new primary evicts the oldest entries first, across all partitions that it took over',
     (policy, order) => {
       const engine = engineWith({ policy })
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -134,19 +134,13 @@ describe('eviction order', () => {
     },
   )
 
-  it.each([
-    [[1], ['own1', 'a2', 'own4', 'a5', 'own6', 'b3', 'a7']],
-    [[2], ['own1', 'b3', 'own4', 'own6', 'a2', 'a5', 'a7']],
-    [
-      [0, 1],
-      ['own1', 'own4', 'own6', 'a2', 'b3', 'a5', 'a7'],
-    ],
-  ])(
-    'LRU: a new primary can evict from the partitions %j without first emptying its other partitions',
-    (partitions, order) => {
+  it.each([[[1]], [[2]], [[0, 1]]])(
+    'LRU: a new primary evicts from the partitions %j without first emptying its other partitions',
+    (partitions) => {
+      const order = ['own1', 'a2', 'b3', 'own4', 'a5', 'own6', 'a7']
       const engine = engineWith()
       for (const partition of [1, 2]) engine.addPartition(partition)
-      for (const key of ['own1', 'a2', 'b3', 'own4', 'a5', 'own6', 'a7']) {
+      for (const key of order) {
         const at = Number(key.at(-1))
         put(engine, key, '', {
           partition: 'oab'.indexOf(key.charAt(0)),

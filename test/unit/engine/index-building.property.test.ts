@@ -37,7 +37,7 @@ class World {
     const hash = this.engine.hashKey(regionId, bytes, 0, bytes.length)
     const place = { regionId, partition: partitionOf(key), hash, key: bytes, keyEnd: bytes.length }
     const rest = { tags, tagsEnd: tags.length, tagCount: 1, expiresAtMs, versionSequence: ++this.#sequence }
-    const e = this.engine.put(Object.assign(new EntryDraft(), place, rest))
+    const e = this.engine.put(Object.assign(new EntryDraft(), place, rest, { createdAtMs: this.#sequence }))
     this.held.set(e, { key, tag, expiresAtMs })
     return e
   }
