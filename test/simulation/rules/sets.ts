@@ -41,7 +41,7 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     { nodes: 5, replicas: 4 },
     async (bench) => {
       const client = await bench.client(0)
-      bench.register.refuses = (transform) => transform.kind === 'InSyncShrunk'
+      bench.register.refuses = ({ kind }) => kind === 'InSyncShrunk' || kind === 'SilentRemoved'
       bench.cut(0, 2)
       bench.cut(0, 3)
       await bench.time.advance(1800)
