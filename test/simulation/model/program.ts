@@ -68,13 +68,14 @@ const IN_ATOMIC: readonly Method[] = ['set', 'delete', 'getAndDelete', 'getAndTo
 const IN_BATCH: readonly Method[] = [...IN_ATOMIC, 'get', 'has', 'expire', 'touch']
 const ALWAYS_USED: readonly Method[] = ['set', 'get', 'getEntry']
 /**
- * Methods that get more weight in a run. Updates and invalidations have the most rules of order, and a fault of a restart
- * may show only when one entry is restarted several times.
+ * Methods that get more weight in a run. Updates and invalidations have the most rules of order, loads have the most
+ * options, and a fault of a restart may show only when one entry is restarted several times.
  */
 const THEMES: readonly (readonly Method[])[] = [
   [],
   ['update', 'update', 'update', 'invalidateTags'],
   ['update', 'update', 'update', 'update', 'update', 'update', 'invalidateTags', 'invalidateTags', 'get'],
+  ['getOrSet', 'getOrSet', 'getOrSet', 'getOrSetMany', 'has', 'invalidateTags'],
   ['touch', 'touch', 'touch', 'touch', 'getAndTouch', 'getAndTouch', 'count', 'ttl'],
 ]
 export const METHODS: readonly Method[] = [

@@ -57,7 +57,7 @@ export class Refusal extends Error {
 }
 
 interface Entry {
-  /** The value is `undefined` in the entry that `negativeTtl` stores. */
+  /** The value is `undefined` in the absence that `negativeTtl` caches. Only loads and `clear` find that. */
   readonly value: unknown
   readonly isCounter: boolean
   readonly tags: readonly string[]
@@ -159,7 +159,7 @@ export class ReferenceModel {
     })
     if (verdict === 'skip') return old?.value
     if (verdict === 'delete') return void this.entries.delete(key)
-    if (old?.value === undefined) {
+    if (old === undefined) {
       this.#store(key, value, options)
       return value
     }
@@ -257,8 +257,9 @@ export class ReferenceModel {
   }
 
   getOrSet(key: string, load: Loader, options: Options = {}): unknown {
-    if (!options.fresh && this.has(key)) return this.get(key)
-    const previous = this.#read(key, { allowStale: true })
+    const cached = this.#find(key)
+    if (!options.fresh && cached !== undefined) return cached.value
+    const previous = this.#find(key, { allowStale: true })
     let stored = options
     let isSkipped = false
     let value: unknown
@@ -308,12 +309,17 @@ export class ReferenceModel {
   }
 
   clear(): number {
-    const count = [...this.entries.keys()].filter((key) => this.has(key, { allowStale: true })).length
+    const count = [...this.entries.keys()].filter((key) => this.#find(key, { allowStale: true })).length
     this.entries.clear()
     return count
   }
 
-  #read(key: string, { allowStale, tags = [] }: Options = {}): Entry | undefined {
+  #read(key: string, options?: Options): Entry | undefined {
+    const entry = this.#find(key, options)
+    return entry?.value === undefined ? undefined : entry
+  }
+
+  #find(key: string, { allowStale, tags = [] }: Options = {}): Entry | undefined {
     const entry = this.entries.get(key)
     if (entry === undefined || tags.some((tag) => entry.invalidatedTags.includes(tag))) return undefined
     return this.nowMs < entry.expiresAtMs + (allowStale ? entry.graceMs : 0) ? entry : undefined
