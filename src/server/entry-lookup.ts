@@ -13,7 +13,8 @@ import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { findPendingRecord } from '../replication/state/regions/hidden-regions.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
-import { Codec, Flag, type Operation, ReadCode, tagRanges } from '../wire/operations.ts'
+import { isAbsence } from '../wire/absences.ts'
+import { Codec, Flag, Opcode, type Operation, ReadCode, tagRanges } from '../wire/operations.ts'
 
 export interface EntryLookupPorts {
   readonly engine: Engine
@@ -76,6 +77,7 @@ export class EntryLookup {
     const freshness = engine.freshness(entry, nowMs)
     if (freshness === Freshness.gone || (freshness === Freshness.stale && !isStaleAccepted)) return NO_ENTRY
     if (!engine.admits(entry, op.roles)) return NO_ENTRY
+    if (op.opcode !== Opcode.fetch && isAbsence(engine.codec(entry))) return NO_ENTRY
     if (op.tagCount === 0) return entry
     for (const { start, end } of tagRanges(op, body)) {
       const freshnessByStamp = this.#freshnessByStamp(entry, op, body, start, end)

@@ -12,6 +12,7 @@ import { Glob } from '../kernel/glob/glob.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { StreamSlice } from '../kernel/timing/stream-slice.ts'
 import { STEP_MS_MIN } from '../kernel/timing/work-scheduler.ts'
+import { isPresent } from '../replication/primary/entry-condition.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
@@ -170,7 +171,7 @@ export class ScanRequests {
     const { engine } = this.#ports
     const { op, nextHash } = page
     const [entries, keys] = [this.#entries, this.#keys]
-    const worstFreshness = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
+    const listsAll = (op.flags & Flag.stale) !== 0
     const bucketEnd = nextHash - (nextHash % BUCKET_HASHES) + BUCKET_HASHES
     entries.length = 0
     page.nextHash = engine.collectFrom(op.partition, nextHash, entries, bucketEnd)
@@ -182,7 +183,7 @@ export class ScanRequests {
       engine.copyKey(entry, keys)
       const isListed =
         page.isWanted(keys.bytes, start, keys.length) &&
-        engine.freshness(entry, nowMs) <= worstFreshness &&
+        (listsAll ? engine.freshness(entry, nowMs) !== Freshness.gone : isPresent(engine, entry, nowMs)) &&
         engine.admits(entry, op.roles)
       if (isListed) page.count++
       else keys.length = lengthBeforeKey

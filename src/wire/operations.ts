@@ -341,7 +341,8 @@ export function needsPrimary(readKind: number): boolean {
 
 /**
  * The codec byte of a value. Its low three bits give the encoding. If bit 3 (0x08) is set, the value consists of its
- * raw length as a varint, followed by an LZ4 block. Nodes store the byte with the value, and interpret only `counter`.
+ * raw length as a varint, followed by an LZ4 block. Nodes store the byte with the value, and interpret only `counter`
+ * and the mark of a cached absence (absences.ts).
  */
 export const Codec = {
   bytes: 0,

@@ -88,4 +88,11 @@ export class NearEntry {
     this.leaseMs = leaseMs
     this.tags = tags
   }
+
+  /** Whether the answer is an entry whose value is `undefined`. */
+  get holdsUndefined(): boolean {
+    return (
+      !this.isAbsent && this.value === undefined && this.template === undefined && this.bytes === undefined
+    )
+  }
 }

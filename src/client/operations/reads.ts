@@ -78,7 +78,9 @@ export function readChecked(
   const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, nearRead)
   if (near !== undefined && (method === 'get' || method === 'has')) {
     const entry = near.entry(region, key, stalenessMs)
-    if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
+    // Only the node knows whether `undefined` is a stored value or a cached absence.
+    if (entry !== undefined && !(method === 'has' && entry.holdsUndefined))
+      call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
   }
   return calls.send(call, options)
 }

@@ -8,10 +8,12 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
+import { ABSENCE_VERSION, withAbsenceMark, withoutAbsenceMark } from '../../wire/absences.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { readRoleList, readTagList, Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
 import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
+import type { Link } from '../calls/pending.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -46,6 +48,8 @@ export class SetMutation extends Mutation {
   graceMs = 0
   /** The token of the fill lease under which the value was loaded, or 0 if there is no lease. */
   leaseToken = 0
+  /** Whether the value only records that a loader found nothing. */
+  isAbsence = false
 
   override get valueBytes(): number {
     return this.value?.length ?? 0
@@ -119,14 +123,16 @@ export class SetMutation extends Mutation {
     return this.opcode === Opcode.fill ? Opcode.fillUploaded : Opcode.setUploaded
   }
 
-  protected override writeFields(w: ByteWriter, uploadId: number): void {
+  protected override writeFields(w: ByteWriter, uploadId: number, link: Link): void {
     if (this.opcode === Opcode.delete) return
     if (this.tags !== undefined) w.raw(this.tags)
     if (this.opcode === Opcode.fill) {
       w.varint(this.graceMs)
       w.varint(this.leaseToken)
     }
-    w.uint8(this.codec)
+    // The codec of an absence from a backup has the mark already.
+    if (link.protocolVersion < ABSENCE_VERSION) w.uint8(withoutAbsenceMark(this.codec))
+    else w.uint8(this.isAbsence ? withAbsenceMark(this.codec) : this.codec)
     if (uploadId < 0) w.blob(this.value as Uint8Array)
     else w.uint32(uploadId)
   }
@@ -156,6 +162,7 @@ export function setMutation(
   const mutation = new SetMutation(graceMs > 0 || token > 0 ? Opcode.fill : Opcode.set, options, defaults)
   mutation.graceMs = graceMs
   mutation.leaseToken = token
+  mutation.isAbsence = value === undefined && token > 0
   mutation.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
   if (options !== undefined) {
     mutation.keepsExpiry = KEEP_EXPIRY in options
@@ -171,7 +178,7 @@ export function setMutation(
   // The codec skips the schema for `undefined`, because loads store it to mean "not found". An ordinary `set` of
   // `undefined` must match the schema, so it is checked here.
   if (value === undefined && token === 0) region.format?.check(value)
-  values.encodeFor(region, key, value === undefined && token > 0 ? ABSENCE : value, options?.encryption)
+  values.encodeFor(region, key, mutation.isAbsence ? ABSENCE : value, options?.encryption)
   mutation.setValue(values, valueBytesMax, copies)
   return mutation
 }

@@ -18,6 +18,7 @@
 
 import type { LargeValue } from '../../engine/engine.ts'
 import type { RoleTags } from '../../kernel/role-tags.ts'
+import { withoutAbsenceMark } from '../../wire/absences.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { type Operation, tagViews } from '../../wire/operations.ts'
 
@@ -107,7 +108,7 @@ export class PassedValues {
       roles: tagViews(op, body)
         .slice(0, op.roleCount)
         .map((role) => Buffer.from(role)),
-      codec: op.codec,
+      codec: withoutAbsenceMark(op.codec),
       value: large?.retain() ?? new Uint8Array(body.subarray(op.valueStart, op.valueEnd)),
       bytes,
     }

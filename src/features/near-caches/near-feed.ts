@@ -18,6 +18,7 @@ import { writeEntryValue } from '../../replication/primary/entry-result.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import { May } from '../../security/access.ts'
 import type { CallerAccess } from '../../server/caller-access.ts'
+import { isAbsence } from '../../wire/absences.ts'
 import { HITS_FOLLOW } from '../../wire/near-hits.ts'
 import { Status, TRACKS_NOTHING, writeResult, writeTracked } from '../../wire/results.ts'
 import type { HitCurves } from '../inspection/hit-curves.ts'
@@ -196,7 +197,7 @@ export class NearFeed implements TrackingClient {
   offerEntry(record: number, entry: EntryIndex): boolean {
     const { clock, engine } = this.#ports
     if (!this.takesValues || engine.valueBytes(entry) > PUSHED_VALUE_BYTES_MAX) return false
-    if (!this.#mayRead(entry)) return false
+    if (isAbsence(engine.codec(entry)) || !this.#mayRead(entry)) return false
     const w = this.#beginNotice(Status.replaced, record)
     if (w === undefined) return false
     w.varint(engine.regionId(entry))

@@ -2,10 +2,10 @@
  * Executes a RATE_LIMIT operation: reads the limit's state from its entry, and encodes the answer and the new state.
  */
 
-import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { writeSetStart } from '../../replication/log/effects.ts'
+import { isPresent } from '../../replication/primary/entry-condition.ts'
 import type { GuardDecision } from '../../replication/primary/feature-writes.ts'
 import type { NodeState } from '../../replication/state/node-state.ts'
 import { isReservedForOthers, reservedEntryError } from '../../replication/state/regions/reserved-entries.ts'
@@ -37,7 +37,7 @@ export function decideLimitedCall(
     throw reservedEntryError('this key holds an entry that is')
   const scratch = new ByteWriter(64)
   let limits = new KeyLimits()
-  if (entry !== NO_ENTRY && engine.isFresh(entry, nowMs)) {
+  if (isPresent(engine, entry, nowMs)) {
     engine.copyValue(entry, scratch)
     limits = KeyLimits.read(scratch.toBytes(), windowMs)
   }

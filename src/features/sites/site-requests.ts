@@ -2,11 +2,11 @@
  * Carries out the operations of synchronizers, the processes that carry changes between sites (wire/site-requests.ts).
  */
 
-import { NO_ENTRY } from '../../engine/engine.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { RoleTags } from '../../kernel/role-tags.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { EffectKind } from '../../replication/log/effects.ts'
+import { isPresent } from '../../replication/primary/entry-condition.ts'
 import { requireWritable } from '../../replication/primary/write-admission.ts'
 import { Outcome } from '../../replication/state/clients/outcome.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
@@ -191,9 +191,9 @@ export class SiteRequests {
     const nowMs = log.timeMs(replica)
     const hash = engine.hashKey(regionId, key, 0, key.length)
     const entry = engine.find(replica.partition, regionId, hash, key, 0, key.length)
-    const isPresent = entry !== NO_ENTRY && engine.isFresh(entry, nowMs) && engine.admits(entry, op.roles)
-    const bytes = isPresent ? engine.valueBytes(entry) : 0
-    const outcome = !isPresent ? 'absent' : bytes > INLINE_VALUE_BYTES_MAX && !mayBeLarge ? 'large' : 'sent'
+    const isFound = isPresent(engine, entry, nowMs) && engine.admits(entry, op.roles)
+    const bytes = isFound ? engine.valueBytes(entry) : 0
+    const outcome = !isFound ? 'absent' : bytes > INLINE_VALUE_BYTES_MAX && !mayBeLarge ? 'large' : 'sent'
     answer.payload = encodeAnswer(COPY_ANSWER, { outcome, bytes })
     if (outcome !== 'sent') {
       answer.complete()

@@ -15,6 +15,7 @@ import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Replicator } from '../../replication/replicator.ts'
 import { NO_RECORD } from '../../replication/state/replicas/backlog.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
+import { withoutAbsenceMark } from '../../wire/absences.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import {
   cursorOf,
@@ -211,7 +212,7 @@ export class StreamReader {
         kind === 'expiry' ? effect.ttlMs : carriesValue || kind === 'tag' ? effect.graceMs : note.staleMs,
       value: carriesValue
         ? {
-            codec,
+            codec: withoutAbsenceMark(codec),
             tagCount,
             tags: tagCount > 0 ? bytes.subarray(tagsStart, tagsEnd) : NO_BYTES,
             isOld: false,

@@ -24,6 +24,7 @@ import type { Replica } from '../../replication/state/replicas/replica.ts'
 import { May } from '../../security/access.ts'
 import type { CallerAccess } from '../../server/caller-access.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
+import { isAbsence } from '../../wire/absences.ts'
 import { NameKind, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { CHANGE_OVERHEAD_BYTES, ChangeKind, SectionState } from '../../wire/watching.ts'
@@ -389,7 +390,8 @@ export class Watches {
     const isBatch = effect.kind === EffectKind.batch
     for (let left = isBatch ? effect.count : 1; left > 0; left--) {
       if (isBatch) readEffect(r, effect)
-      const kind = CHANGE_KIND_BY_EFFECT[effect.kind]
+      const storesAbsence = effect.kind === EffectKind.set && isAbsence(effect.codec)
+      const kind = storesAbsence ? ChangeKind.deleted : CHANGE_KIND_BY_EFFECT[effect.kind]
       if (kind === undefined || effect.regionId !== request.regionId || isRewrite(effect)) continue
       const { keyStart, keyEnd, valueStart, valueEnd, staged } = effect
       if (!matchesWatch(request, w.bytes, keyStart, keyEnd, kind)) continue

@@ -22,7 +22,7 @@ import { NO_NUMBER } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import { freshUntilMs, type Write } from './admitted-write.ts'
-import { conditionHolds } from './entry-condition.ts'
+import { conditionHolds, isPresent } from './entry-condition.ts'
 import type { PrimaryPorts } from './feature-writes.ts'
 import { type KeyState, type KeyWrite, KeyWrites, restartsTtl, stateOf } from './key-writes.ts'
 import { bypassesStoreError } from './write-admission.ts'
@@ -278,11 +278,11 @@ export class AtomicGroup {
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     const isAllowed = !isReservedForOthers(engine, entry, op.roles, nowMs)
-    // A stale entry must be removed too, since reads that accept stale values still see it.
-    const isStale = entry !== NO_ENTRY && isAllowed && engine.freshness(entry, nowMs) === Freshness.stale
+    // A stale entry and a cached absence must be removed too, since some reads still see them.
+    const isStored = entry !== NO_ENTRY && isAllowed && engine.freshness(entry, nowMs) !== Freshness.gone
     this.#keys.delete(this.effects, write, hash, {
       kind: 'delete',
-      isFound: before !== undefined || isStale,
+      isFound: before !== undefined || isStored,
       isSent: isAllowed,
     })
   }
@@ -365,13 +365,12 @@ export class AtomicGroup {
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     if (entry === NO_ENTRY) return undefined
-    const freshness = engine.freshness(entry, nowMs)
     if (isReservedForOthers(engine, entry, op.roles, nowMs)) {
       if (!isCheck(op) && specOf(op.opcode).creates)
         throw reservedEntryError('a key of the group holds an entry that is')
       return undefined
     }
-    return freshness === Freshness.fresh ? entry : undefined
+    return isPresent(engine, entry, nowMs) ? entry : undefined
   }
 
   #keyId(op: Operation, body: Uint8Array): string {

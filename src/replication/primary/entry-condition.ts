@@ -1,10 +1,16 @@
 /** Whether the condition of an operation holds for the present entry of its key. */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
+import { isAbsence } from '../../wire/absences.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import { ConditionCode, Opcode, type Operation, VALUE_VERSION_OFFSET } from '../../wire/operations.ts'
 
-/** @param entry the fresh entry, if there is one */
+/** Whether writes find the key's stored entry, which may be NO_ENTRY. It must be fresh, and not a cached absence. */
+export function isPresent(engine: Engine, entry: EntryIndex, nowMs: number): boolean {
+  return entry !== NO_ENTRY && engine.isFresh(entry, nowMs) && !isAbsence(engine.codec(entry))
+}
+
+/** @param entry the present entry, if there is one */
 export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex | undefined): boolean {
   switch (op.condition) {
     case ConditionCode.absent:
@@ -36,7 +42,7 @@ export function changesNothing(
   if (op.opcode !== Opcode.set && !specOf(op.opcode).needsEntry) return false
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
   const storedEntry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-  const freshness = storedEntry === NO_ENTRY ? Freshness.gone : engine.freshness(storedEntry, nowMs)
-  if (op.opcode !== Opcode.set) return freshness === Freshness.gone
-  return !conditionHolds(engine, op, freshness === Freshness.fresh ? storedEntry : undefined)
+  if (op.opcode !== Opcode.set)
+    return storedEntry === NO_ENTRY || engine.freshness(storedEntry, nowMs) === Freshness.gone
+  return !conditionHolds(engine, op, isPresent(engine, storedEntry, nowMs) ? storedEntry : undefined)
 }

@@ -2,6 +2,7 @@
 
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import type { ByteWriter } from '../../kernel/bytes.ts'
+import { withoutAbsenceMark } from '../../wire/absences.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { OLDER_VALUE } from '../../wire/results.ts'
 
@@ -22,7 +23,7 @@ export function writeEntryHead(engine: Engine, entry: EntryIndex, w: ByteWriter,
     w.varint(engine.valueEpoch(entry))
     w.varint(engine.valueSequence(entry))
   }
-  w.uint8(engine.codec(entry))
+  w.uint8(withoutAbsenceMark(engine.codec(entry)))
 }
 
 /**

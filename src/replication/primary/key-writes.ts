@@ -6,6 +6,8 @@
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { isAbsence, withoutAbsenceMark } from '../../wire/absences.ts'
 import { Codec, CountRestart, keepsExpiry, Opcode } from '../../wire/operations.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import {
@@ -74,7 +76,7 @@ export class KeyWrites {
     const { region, op, body, nowMs } = write
     const { engine } = this.#node
     const fields = this.#fields
-    fields.codec = op.codec
+    fields.codec = isAbsence(op.codec) && !this.#keepsAbsenceMarks() ? withoutAbsenceMark(op.codec) : op.codec
     fields.createdAtMs = nowMs
     fields.stamp = writeStampOf(engine, op, body)
     fields.graceMs = graceMs
@@ -113,7 +115,8 @@ export class KeyWrites {
         `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,
       )
     }
-    this.note(w, write, kind, tagsSeen)
+    // Each site caches its own absences, because the mark cannot be sent.
+    this.note(w, write, kind === 'load' && isAbsence(op.codec) ? undefined : kind, tagsSeen)
     // Followers set their clocks by the creation time of a set, unless it has a numeric result. A loaded value is dated
     // from the start of its load, so it gets the result 0 to keep those clocks from going back.
     const number = fields.createdAtMs === nowMs ? NO_NUMBER : 0
@@ -241,6 +244,12 @@ export class KeyWrites {
   ): void {
     if (region.sites !== undefined && kind !== undefined)
       this.#node.features.logExport.writeLocalNote(w, replica.partition, region.regionId, kind, tagsSeen)
+  }
+
+  /** A node of an earlier release would pass the mark on to its clients. */
+  #keepsAbsenceMarks(): boolean {
+    const { current } = this.#node.topology
+    return current === undefined || isSupported(current, 'absenceMarks')
   }
 
   /** Returns the time to live that the operation names, or else the entry's own, or else that of the region. */

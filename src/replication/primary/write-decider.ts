@@ -26,7 +26,7 @@ import type { Replica } from '../state/replicas/replica.ts'
 import { hasRoomForBatch, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
-import { conditionHolds } from './entry-condition.ts'
+import { conditionHolds, isPresent } from './entry-condition.ts'
 import { writeCurrentEntry } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
 import type { PrimaryPorts } from './feature-writes.ts'
@@ -96,7 +96,7 @@ export class WriteDecider {
       this.answerAbsent(replica, outcome)
       return
     }
-    const entry = freshness === Freshness.fresh ? storedEntry : undefined
+    const entry = isPresent(engine, storedEntry, nowMs) ? storedEntry : undefined
     switch (op.opcode) {
       case Opcode.set:
       case Opcode.setUploaded:
@@ -212,16 +212,16 @@ export class WriteDecider {
     const { engine, brokenRules } = this.#parts
     const kind = op.flags & Flag.stale ? 'stale' : 'delete'
     const graceMs = kind === 'stale' && freshness !== Freshness.gone ? engine.graceMs(storedEntry) : 0
-    const isFresh = freshness === Freshness.fresh
+    const wasPresent = isPresent(engine, storedEntry, nowMs)
     const hasEffect = this.keys.delete(this.#newEffect(), write, hash, {
       kind,
-      isFound: isFresh || (freshness === Freshness.stale && graceMs === 0),
+      isFound: freshness === Freshness.fresh || (freshness === Freshness.stale && graceMs === 0),
       isSent: isRuleEnabled(brokenRules, 'site-logs-absent-delete'),
       keptUntilMs: graceMs > 0 ? Math.min(engine.expiresAtMs(storedEntry) || Infinity, nowMs + graceMs) : 0,
-      result: isFresh ? NO_NUMBER : NO_FRESH_ENTRY,
+      result: wasPresent ? NO_NUMBER : NO_FRESH_ENTRY,
     })
-    if (!isFresh) outcome.status = Status.absent
-    if (freshness === Freshness.stale) outcome.number = NO_FRESH_ENTRY
+    if (!wasPresent) outcome.status = Status.absent
+    if (!wasPresent && freshness !== Freshness.gone) outcome.number = NO_FRESH_ENTRY
     if (hasEffect) this.#append(write)
     else this.answerAbsent(replica, outcome)
   }

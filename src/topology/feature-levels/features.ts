@@ -87,6 +87,8 @@ const LEVEL_OF = {
   checksums: 11,
   /** An entry's time to live is recorded if its other times do not imply it (replication/log/own-ttl.ts). */
   ownTtls: 12,
+  /** The codec byte of a cached absence is marked (wire/absences.ts). */
+  absenceMarks: 12,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
