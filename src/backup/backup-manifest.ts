@@ -19,7 +19,7 @@
  * - Format 4 is encrypted.
  * - Format 5 adds the logical timestamps that order writes and tag invalidations, and may be encrypted.
  * - Format 6 adds `clear` operations that have not finished removing their entries.
- * - Format 7 adds entries with a recorded time to live.
+ * - Format 7 adds entries with a recorded time to live, and the mark of a cached absence.
  *
  * FORMAT_MIN never rises, so every release reads the backups of all earlier releases.
  */

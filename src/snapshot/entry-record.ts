@@ -14,6 +14,7 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { Effect, EffectKind, readEffect } from '../replication/log/effects.ts'
 import { EntryEncoder } from '../replication/log/entry-encoder.ts'
+import { isAbsence } from '../wire/absences.ts'
 
 /** The size of the pieces into which a large value is split. Each piece is stored as one record. */
 export const PIECE_BYTES: number = 256 * 1024
@@ -24,8 +25,8 @@ export class EntryBatch {
   readonly large: LargeValue[] = []
   largeBytes = 0
   entries = 0
-  /** Whether any added entry had a recorded time to live. `clear` does not reset this flag. */
-  hasTtls = false
+  /** Whether the previous release would misread any added entry. `clear` does not reset this flag. */
+  needsNewestFormat = false
   readonly #engine: Engine
   readonly #encoder: EntryEncoder
 
@@ -49,7 +50,7 @@ export class EntryBatch {
     w.varint(engine.versionEpoch(e))
     w.uint48(engine.versionSequence(e))
     this.#encoder.writeSet(e, w, large?.totalBytes)
-    if (engine.recordedTtlMs(e) > 0) this.hasTtls = true
+    if (engine.recordedTtlMs(e) > 0 || isAbsence(engine.codec(e))) this.needsNewestFormat = true
     this.entries++
     if (large === undefined) return
     this.large.push(large.retain())

@@ -13,7 +13,7 @@
  * - Format 4 adds encrypted records.
  * - Format 5 adds the numbers that order writes relative to tag invalidations (write stamps and invalidation stamps).
  * - Format 6 adds clear operations that are still in progress.
- * - Format 7 adds entries with a recorded time to live.
+ * - Format 7 adds entries with a recorded time to live, and the mark of a cached absence.
  *
  * FORMAT_MIN never rises, so every release reads the snapshots of all earlier releases.
  */
@@ -25,8 +25,8 @@ import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
 export const FORMAT = 7
-/** The newest format that the previous release reads. No time to live is recorded below feature level 12. */
-export const FORMAT_WITHOUT_TTLS = 6
+/** The newest format that the previous release reads. It holds all entries below feature level 12. */
+export const PREVIOUS_FORMAT = 6
 /** The oldest format that a node reads. It never rises, because stored data must open in every later release. */
 const FORMAT_MIN = 1
 

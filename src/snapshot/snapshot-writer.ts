@@ -25,8 +25,8 @@ import type { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
   FORMAT,
-  FORMAT_WITHOUT_TTLS,
   type PartitionSummary,
+  PREVIOUS_FORMAT,
   type SkippedPartition,
   type SnapshotManifest,
   type SnapshotPosition,
@@ -424,7 +424,7 @@ export class SnapshotWriter {
   async #writeManifest(startedMs: number): Promise<SnapshotManifest> {
     const { id, base, clusterId, node, source, clock, sealer } = this.#options
     const manifest: SnapshotManifest = {
-      format: this.#batches.some((batch) => batch.hasTtls) ? FORMAT : FORMAT_WITHOUT_TTLS,
+      format: this.#batches.some((batch) => batch.needsNewestFormat) ? FORMAT : PREVIOUS_FORMAT,
       id,
       kind: base === undefined ? 'full' : 'incremental',
       base: base?.newest.id ?? null,

@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
 import { recordKey } from '../../../src/snapshot/layout.ts'
-import { FORMAT, FORMAT_WITHOUT_TTLS } from '../../../src/snapshot/manifest.ts'
+import { FORMAT, PREVIOUS_FORMAT } from '../../../src/snapshot/manifest.ts'
 import { deletableSnapshots } from '../../../src/snapshot/retention.ts'
 import type { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 import { frameRecord, HEAD_BYTES, openRecord, RecordKind } from '../../../src/snapshot/stored-record.ts'
@@ -25,7 +25,7 @@ describe('a snapshot library', () => {
     await world.create(library)
     const [full, incremental] = library.list()
     expect(full).toMatchObject({
-      format: FORMAT_WITHOUT_TTLS,
+      format: PREVIOUS_FORMAT,
       kind: 'full',
       base: null,
       chain: 1,
