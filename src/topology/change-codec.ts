@@ -199,7 +199,7 @@ function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T
     },
     read(r) {
       const value = { ...region.read(r), ...LATER_SETTINGS.read(r) }
-      check(hasLaterSettings(value), 'a region has later settings, but no write mode and no largest entry')
+      check(hasLaterSettings(value), 'a region has the layout for later settings, but none of them')
       check(value.sites === undefined, 'the settings of a region include its sites')
       return value
     },

@@ -39,6 +39,7 @@ import {
   NODES_MAX,
   PARTITIONS_MAX,
   REGION,
+  REGION_IDS,
   REGIONS_MAX,
   RING_NODES,
   UNSETTLED_MAX,
@@ -270,19 +271,25 @@ export function writeTail(w: ByteWriter, topology: Topology): void {
 
 /**
  * Appends the region settings that newer releases added (`LaterSettings`) to a topology for clients. Nothing is written
- * unless a region writes to a database or is linked to other sites. Older clients ignore these bytes.
+ * unless a region writes to a database, is linked to other sites or has `keepAfterLoss`. The ids of the regions with
+ * `keepAfterLoss` come last, because older clients refuse unknown flags but ignore further bytes.
  */
 export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
-  if (regions.some(needsClientTail)) for (const region of regions) LATER_SETTINGS.write(w, forClients(region))
+  if (!regions.some(needsClientTail)) return
+  for (const region of regions) LATER_SETTINGS.write(w, forClients(region))
+  const keepingIds = regions.flatMap(({ regionId, keepAfterLoss }) => (keepAfterLoss ? regionId : []))
+  if (keepingIds.length > 0) REGION_IDS.write(w, keepingIds)
 }
 
-function needsClientTail({ write, sites }: RegionRecord): boolean {
-  return write !== undefined || sites !== undefined
+function needsClientTail({ write, sites, keepAfterLoss }: RegionRecord): boolean {
+  return write !== undefined || sites !== undefined || keepAfterLoss === true
 }
 
 function readClientTail(r: ByteReader, regions: Topology['regions']): Partial<Topology> {
   if (r.remaining === 0) return {}
-  const whole = regions.map((one) => ({ ...one, ...LATER_SETTINGS.read(r) }))
+  const withFlags = regions.map((one) => ({ ...one, ...LATER_SETTINGS.read(r) }))
+  const keepingIds = new Set(r.remaining > 0 ? REGION_IDS.read(r) : [])
+  const whole = withFlags.map((one) => (keepingIds.has(one.regionId) ? { ...one, keepAfterLoss: true } : one))
   return whole.some(needsClientTail) ? { regions: whole } : {}
 }
 

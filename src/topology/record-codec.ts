@@ -50,6 +50,7 @@ export const REGION_ID: Layout<number> = checked(
   (n) => n < REGION_ID_END,
   (n) => `a region has the number ${n}`,
 )
+export const REGION_IDS: Layout<readonly number[]> = list(REGION_ID, 'regions', REGIONS_MAX)
 
 const PROCESS_FIELDS: Fields<ProcessName> = { nodeId: NODE_ID, incarnation: text<Incarnation>(64) }
 export const PROCESS: Layout<ProcessName> = struct(PROCESS_FIELDS)
@@ -119,35 +120,37 @@ export const FAILOVERS: Layout<readonly Failover[]> = checked(
 /** The settings of a region that later feature levels have added. */
 export type LaterSettings = Pick<
   RegionRecord,
-  'coherent' | 'write' | 'maxPendingBytes' | 'maxEntryBytes' | 'sites'
+  'coherent' | 'write' | 'maxPendingBytes' | 'maxEntryBytes' | 'keepAfterLoss' | 'sites'
 >
 
+const KEEPS_AFTER_LOSS = 0x20
 const HAS_MAX_ENTRY = 0x40
 const HAS_SITES = 0x80
 
 /**
  * The layout of `LaterSettings`. The first byte has `coherent` in bit 0, the write mode in the next bits, and
- * HAS_MAX_ENTRY and HAS_SITES in the top two bits. It is followed by `maxPendingBytes` if there is a write mode, and by
- * `maxEntryBytes` and the sites if their bits are set.
+ * KEEPS_AFTER_LOSS, HAS_MAX_ENTRY and HAS_SITES in the top three bits. It is followed by `maxPendingBytes` if there is a
+ * write mode, and by `maxEntryBytes` and the sites if their bits are set.
  */
 export const LATER_SETTINGS: Layout<LaterSettings> = {
-  write(w, { coherent, write, maxPendingBytes = 0, maxEntryBytes, sites }) {
+  write(w, { coherent, write, maxPendingBytes = 0, maxEntryBytes, keepAfterLoss, sites }) {
     const mode = write === undefined ? 0 : WRITE_MODES.indexOf(write) + 1
     const has = (maxEntryBytes === undefined ? 0 : HAS_MAX_ENTRY) | (sites === undefined ? 0 : HAS_SITES)
-    w.uint8((coherent === true ? 1 : 0) | (mode << 1) | has)
+    w.uint8((coherent === true ? 1 : 0) | (mode << 1) | (keepAfterLoss === true ? KEEPS_AFTER_LOSS : 0) | has)
     if (write !== undefined) w.varint(maxPendingBytes)
     if (maxEntryBytes !== undefined) w.varint(maxEntryBytes)
     if (sites !== undefined) REGION_SITES.write(w, sites)
   },
   read(r) {
     const flags = r.uint8()
-    const mode = (flags & ~(HAS_MAX_ENTRY | HAS_SITES)) >> 1
+    const mode = (flags & ~(KEEPS_AFTER_LOSS | HAS_MAX_ENTRY | HAS_SITES)) >> 1
     const write = WRITE_MODES[mode - 1]
     check(mode === 0 || write !== undefined, `a region has the unknown flags ${flags}`)
     return {
       ...(flags & 1 ? { coherent: true } : {}),
       ...(write === undefined ? {} : { write, maxPendingBytes: r.varint() }),
       ...(flags & HAS_MAX_ENTRY ? { maxEntryBytes: r.varint() } : {}),
+      ...(flags & KEEPS_AFTER_LOSS ? { keepAfterLoss: true } : {}),
       ...(flags & HAS_SITES ? { sites: REGION_SITES.read(r) } : {}),
     }
   },
@@ -157,12 +160,12 @@ export const LATER_SETTINGS: Layout<LaterSettings> = {
  * Returns whether a change of this region must be encoded with the layout LATER_SETTINGS. The setting `coherent` alone
  * does not require that layout, because it has its own encoding, `RegionCreated+coherent`.
  */
-export function hasLaterSettings({ write, maxEntryBytes }: LaterSettings): boolean {
-  return write !== undefined || maxEntryBytes !== undefined
+export function hasLaterSettings({ write, maxEntryBytes, keepAfterLoss }: LaterSettings): boolean {
+  return write !== undefined || maxEntryBytes !== undefined || keepAfterLoss === true
 }
 
 /**
- * Selects the settings that are sent to clients. Do not add to this list, because clients of earlier releases refuse
+ * Selects the settings that are sent to clients in this layout. Do not add to this list, because clients of earlier releases refuse
  * unknown flags.
  */
 export function forClients({

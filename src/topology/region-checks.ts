@@ -101,6 +101,8 @@ function conflictOf(
     return ', but it needs a region with `write`: add `write: behind` to a new region, or remove this option'
   if (name === 'ttlMs' && value === 0 && hasStore)
     return ', but the entries of a region with `write` must expire: give a time to live, or leave it out for 1h'
+  if (name === 'keepAfterLoss' && value === true && hasStore)
+    return ', but a region with `write` loads its entries from the database after a loss: remove this option'
   if (name === 'minInSync' && Number(value) > factor)
     return `, but the replication factor is ${factor}, so quorum writes would always be rejected; lower it`
   return undefined

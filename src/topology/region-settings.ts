@@ -50,6 +50,11 @@ export interface RegionSettings {
   /** Quorum writes are refused while fewer replicas than this are in sync. */
   readonly minInSync: number
   /**
+   * Whether the region keeps the entries that are left after a crash has cost a partition too many replicas. Such
+   * entries may have been replaced or deleted before the crash, so by default they are removed.
+   */
+  readonly keepAfterLoss?: boolean
+  /**
    * Whether the near caches of clients are guaranteed to agree with the cluster. This cannot change after the region is
    * created.
    */
@@ -71,7 +76,7 @@ export interface RegionSettings {
  * limit.
  */
 export interface RegionChanges
-  extends Partial<Pick<RegionSettings, 'policy' | 'durability' | 'read' | 'minInSync'>> {
+  extends Partial<Pick<RegionSettings, 'policy' | 'durability' | 'read' | 'minInSync' | 'keepAfterLoss'>> {
   /** The size limit of the region, such as `'64mb'`. */
   readonly size?: Bytes
   readonly maxEntries?: number
@@ -193,6 +198,16 @@ export const SETTINGS: Readonly<Record<SettingName, Setting>> = {
     values: { kind: 'count', min: 1, max: 7 },
     summary: 'minimum number of in-sync replicas for quorum writes',
     otherwise: 'replication.minInSync',
+  },
+  keepAfterLoss: {
+    option: 'keepAfterLoss',
+    flag: '--keep-after-loss',
+    column: 'KEEP AFTER LOSS',
+    values: { kind: 'flag' },
+    summary: 'keep entries that may be outdated after a loss of replicas',
+    details:
+      'After a crash of all nodes, or of most replicas of a partition, the region continues from a snapshot or a surviving copy, so replaced and deleted values can return. Without this setting, those entries are removed. A region with `write` cannot have it.',
+    otherwise: 'false',
   },
   coherent: {
     option: 'coherent',

@@ -104,6 +104,7 @@ function createCommand(): Command {
 function alterCommand(): Command {
   return settingsCommand('alter', CHANGEABLE_SETTINGS)
     .description('Change the settings of a region. Settings that you omit keep their values.')
+    .option('--no-keep-after-loss', 'remove entries that may be outdated after a loss of replicas')
     .example('sessions --size 128mb')
     .argument('<name>', 'name of the region')
     .clientAction(async (admin, options: SettingOptions, name: string) => {

@@ -87,6 +87,8 @@ const LEVEL_OF = {
   checksums: 11,
   /** An entry's time to live is recorded if its other times do not imply it (replication/log/own-ttl.ts). */
   ownTtls: 12,
+  /** A region can keep its entries when a partition starts over from a copy that may lack writes. */
+  keepAfterLoss: 12,
   /** The codec byte of a cached absence is marked (wire/absences.ts). */
   absenceMarks: 12,
 } as const
@@ -118,6 +120,7 @@ const FEATURE_OF_SETTING: Partial<Record<SettingName, Feature>> = {
   write: 'stores',
   maxPendingBytes: 'stores',
   maxEntryBytes: 'admission',
+  keepAfterLoss: 'keepAfterLoss',
 }
 
 export function levelOf(topology: Topology): number {

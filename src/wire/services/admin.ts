@@ -380,6 +380,8 @@ export interface RegionMessage {
   readonly sites?: SitesMessage
   /** The size limit for an entry's key and value together. A larger entry is evicted as soon as it is written. */
   readonly maxEntryBytes?: number
+  /** Whether the region keeps entries that may be outdated after a partition has lost too many replicas. */
+  readonly keepAfterLoss?: boolean
 }
 
 /** The settings of a region. An omitted setting keeps its value, or gets its default in a new region. */
@@ -401,6 +403,8 @@ export interface RegionSettingsMessage {
   readonly maxPendingBytes?: number
   /** The size limit for an entry's key and value together. A value of 0 removes the limit. */
   readonly maxEntryBytes?: number
+  /** Whether the region keeps entries that may be outdated after a partition has lost too many replicas. */
+  readonly keepAfterLoss?: boolean
 }
 
 export interface ListRegionsReply {

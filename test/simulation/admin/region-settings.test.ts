@@ -9,6 +9,7 @@ import { resolveClusterConfig } from '../../../src/config/load.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { AdminService } from '../../../src/node/admin/admin-service.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import { REGION_SETTINGS, SETTINGS, settingsIn } from '../../../src/topology/region-settings.ts'
 import { adminOf } from '../../support/sites/sites.ts'
 
@@ -102,8 +103,20 @@ it.each([
   { write: 'behind', maxPendingBytes: 0 },
   { write: 'behind', maxPendingBytes: '1kb' },
   { write: 'behind', ttl: 'none' },
+  { write: 'behind', keepAfterLoss: true },
 ])('%j is refused by cluster.yaml, the admin API and an embedded node', async (options) => {
   expect(await verdictsOn(options)).toEqual(['refused', 'refused', 'refused'])
+})
+
+it('keepAfterLoss can be switched on and off, and reaches the topology that clients get', async () => {
+  const { regions } = adminOf(cluster)
+  await cluster.run(regions.create('counters'))
+  for (const keepAfterLoss of [true, false]) {
+    await cluster.run(regions.alter('counters', { keepAfterLoss }))
+    const record = cluster.nodes[0]?.core?.control.topology ?? expect.fail()
+    const region = decodeTopology(encodeTopology(record, 'client')).regions.at(-1)
+    expect([region?.name, region?.keepAfterLoss ?? false]).toEqual(['counters', keepAfterLoss])
+  }
 })
 
 it('a region name with a space is refused', async () => {
