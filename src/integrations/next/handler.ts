@@ -37,13 +37,14 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
 
   /**
    * Returns whether the request comes from `res.revalidate`, which sets a special header. Any visitor could set that
-   * header too, so its value must match the build's secret. Returns false while the secret is unknown.
+   * header too, so its value must match the build's secret. While the secret is unknown, any value counts: a forged
+   * header then costs other builds a render, whereas ignoring a real one would leave them with the old page.
    */
   async function isOnDemand(context: HandlerContext): Promise<boolean> {
     const given = context._requestHeaders['x-prerender-revalidate']
     if (given === undefined) return false
     await buildOf(context)
-    return given === (await buildPages?.secret())
+    return given === ((await buildPages?.secret()) ?? given)
   }
 
   function keepCopies({ maxMemoryCacheSize }: HandlerContext): void {

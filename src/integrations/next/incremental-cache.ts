@@ -14,7 +14,7 @@
 import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
 import type { GetContext, IncrementalEntry, IncrementalValue, SetContext } from './entries.ts'
 import { type Durations, EVERY_RESULT } from './invalidations.ts'
-import { hashIfTooLong, pageTagOf, pathOf, tagsOf } from './names.ts'
+import { hashIfTooLong, pageTagOf, pathOf, revalidationTagOf, tagsOf } from './names.ts'
 import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Results, Start } from './results.ts'
@@ -144,7 +144,10 @@ export class IncrementalCache implements IncrementalCacheHandler {
     if (built !== undefined && stored?.start !== undefined) await buildPages?.retire(built)
     const hit = stored ?? (built && (await buildPages?.serve(built)))
     if (reads.has(key)) return hit
-    const start = hit?.isStale === false ? hit.start : await results.begin()
+    // Two calls of `res.revalidate` may end in either order. This invalidation keeps the earlier one from being stored.
+    const isOnDemand = await this.#parts.isOnDemand()
+    if (isOnDemand) await results.invalidate([revalidationTagOf(pathOf(nextKey))], undefined)
+    const start = hit?.isStale === false && !isOnDemand ? hit.start : await results.begin()
     if (!reads.has(key))
       reads.set(key, { start, page: hit && { value: hit.value.value, start: stored?.start } })
     if (context.kind === 'APP_PAGE') pageReads.add(key, start)
@@ -175,7 +178,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
     if (isOnDemand) await this.revalidateTag(pageTag)
     results.copies.keep(key, { value: entry, tags }, isOnDemand ? ports.clock.monotonicMs() : beganMs)
     if (start !== undefined && (isOnDemand || start.isShared === true))
-      start = await results.renew(start, isOnDemand ? tags : [pageTag, ...tags])
+      start = await results.renew(start, [isOnDemand ? revalidationTagOf(pathOf(nextKey)) : pageTag, ...tags])
     await (start === undefined ? results.remove(key) : this.#write(key, start, entry, tags))
     const built = await buildPages?.find(nextKey, context)
     // Stop serving the build's prerendered page, because the page has been rendered again. Skip this step if the render

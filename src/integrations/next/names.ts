@@ -51,6 +51,11 @@ export function pageTagOf(path: string): string {
   return PAGE_TAG + path
 }
 
+/** Returns the tag that `res.revalidate` invalidates before its render. Only other such renders check it. */
+export function revalidationTagOf(path: string): string {
+  return `next:revalidation:${path}`
+}
+
 /** Returns whether the tag names a path (for `revalidatePath` or `res.revalidate`) rather than application data. */
 export function isPathTag(tag: string): boolean {
   return tag.startsWith('_N_T_') || tag.startsWith(PAGE_TAG)

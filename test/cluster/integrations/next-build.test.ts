@@ -281,7 +281,12 @@ it('a visitor who sends the header of res.revalidate without its secret invalida
 
 it.each([
   ['counts if only the manifest has the secret', { previewModeId: 'secret' }, '/terms,/shop'],
-  ['invalidates nothing if no file has the secret', undefined, '/about,/terms,/shop'],
+  ['counts if no file has the secret', undefined, '/terms,/shop'],
+  [
+    'invalidates nothing if the manifest has another secret',
+    { previewModeId: 'other' },
+    '/about,/terms,/shop',
+  ],
 ])('the header of res.revalidate %s', async (_, preview, left) => {
   const files = builtFiles()
   files.delete('server/preview-props.json')
