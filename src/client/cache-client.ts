@@ -283,7 +283,8 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     load: Loader<T, Stored>,
     options?: GetOrSetOptions<T>,
   ): Promise<T> {
-    return getOrSet(this.#calls, key, load as Loader<unknown>, options) as Promise<T>
+    const guard = this.#storedRegion?.reads.loadGuard
+    return getOrSet(this.#calls, key, load as Loader<unknown>, options, guard) as Promise<T>
   }
 
   getOrSetMany<T = V>(
@@ -291,7 +292,8 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     load: LoaderOfMany<T & V>,
     options?: GetOrSetOptions<T>,
   ): Promise<(T | undefined)[]> {
-    return getOrSetMany(this.#calls, keys, load as LoaderOfMany<unknown>, options) as Promise<
+    const guard = this.#storedRegion?.reads.loadGuard
+    return getOrSetMany(this.#calls, keys, load as LoaderOfMany<unknown>, options, guard) as Promise<
       (T | undefined)[]
     >
   }

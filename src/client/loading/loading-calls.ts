@@ -19,6 +19,13 @@ import {
 } from './load-options.ts'
 import type { LoadCall } from './load-run.ts'
 
+/** Lets a region with a store decide what counts as a hit of `getOrSet`, and complete a cached value that does not. */
+export interface LoadGuard {
+  /** The calls whose format reads the cached values. */
+  readonly calls: RegionCalls
+  run(key: string, options: GetOrSetOptions, load: () => Promise<unknown>): Promise<unknown>
+}
+
 /** The most keys that `getOrSetMany` looks up at a time. */
 const BATCH_KEYS_MAX = 1024
 
@@ -39,6 +46,7 @@ export function getOrSet(
   key: string,
   load: Loader<unknown>,
   rawOptions: GetOrSetOptions | undefined,
+  guard?: LoadGuard,
 ): Promise<unknown> {
   const isSwapped = typeof rawOptions === 'function' && typeof load !== 'function'
   return calls.enter('getOrSet', key, isSwapped ? undefined : rawOptions, (options) => {
@@ -49,7 +57,7 @@ export function getOrSet(
     if (typeof load !== 'function')
       throw invalidArgument('getOrSet needs a function that loads the value: getOrSet(key, load)')
     if (typeof key !== 'string') checkKey(calls.region, key)
-    return getOrLoad(calls, key, load, options, false)
+    return getOrLoad(calls, key, load, options, false, guard)
   })
 }
 
@@ -58,6 +66,7 @@ export function getOrSetMany(
   keys: Iterable<string>,
   load: LoaderOfMany<unknown>,
   rawOptions: GetOrSetOptions | undefined,
+  guard?: LoadGuard,
 ): Promise<unknown[]> {
   return calls.enter('getOrSetMany', undefined, rawOptions, async (options) => {
     const values: unknown[] = []
@@ -71,7 +80,7 @@ export function getOrSetMany(
         const batchKeys = allKeys.slice(from, from + BATCH_KEYS_MAX)
         const batch = new LoadBatch(load, batchKeys, calls, breaker, options?.signal)
         const loadKey = (key: string): Promise<unknown> =>
-          getOrLoad(calls, key, batch.load, options, true).finally(() => batch.onLookupEnd(key))
+          getOrLoad(calls, key, batch.load, options, true, guard).finally(() => batch.onLookupEnd(key))
         values.push(...(await Promise.all(batchKeys.map(loadKey))))
       }
       return values
@@ -90,7 +99,9 @@ function getOrLoad(
   load: Loader<unknown>,
   options: GetOrSetOptions | undefined,
   isBatched: boolean,
+  guard?: LoadGuard,
 ): Promise<unknown> {
+  if (guard !== undefined) return getOrLoadGuarded(guard, key, load, options, isBatched)
   const settings = loadSettings(options, core.timeoutMs(options))
   // Wrong options are reported at once, not after the load.
   if (options?.encryption !== undefined) core.values.encrypts(options.encryption)
@@ -99,6 +110,17 @@ function getOrLoad(
   const { loads, breaker, check } = core.features.get(loadingFeature)
   const value = loads.run({ region, key, load, settings, breaker: isBatched ? undefined : breaker, check })
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
+}
+
+/** This is a function of its own, so that its closure costs an ordinary `getOrSet` nothing. */
+function getOrLoadGuarded(
+  guard: LoadGuard,
+  key: string,
+  load: Loader<unknown>,
+  options: GetOrSetOptions | undefined,
+  isBatched: boolean,
+): Promise<unknown> {
+  return guard.run(key, options ?? {}, () => getOrLoad(guard.calls, key, load, options, isBatched))
 }
 
 /** Runs `getOrSet` for a read of a region that is backed by a store. The store uses its own circuit breaker. */

@@ -53,21 +53,19 @@ export class RowFormat extends RegionFormat {
       version === this.version || (this.#readMode === 'written' && !this.#migratableVersions.has(version))
     if (!skipsMigration) return super.read(version, decode)
     const value = withLocalDates(decode())
-    if (value === undefined) return undefined
-    const { layout } = this.#table
-    // The application's own serializer may keep fewer members than a load gives.
-    if (
-      this.#readMode !== 'whole' ||
-      layout === undefined ||
-      typeof this.#serializer !== 'string' ||
-      !isRow(value)
-    )
-      return super.check(value)
-    return super.check(requireWholeRow(value, layout))
+    return value === undefined ? undefined : super.check(this.#requireColumns(value))
   }
 
   override migrate(version: number, decode: () => unknown): unknown {
-    return super.migrate(version, () => withLocalDates(decode()))
+    return this.#requireColumns(super.migrate(version, () => withLocalDates(decode())))
+  }
+
+  /** @throws ValueMismatch if only whole rows are read, and the value has other columns than the table */
+  #requireColumns(value: unknown): unknown {
+    const { layout } = this.#table
+    // The application's own serializer may keep fewer members than a load gives.
+    const isChecked = this.#readMode === 'whole' && typeof this.#serializer === 'string'
+    return isChecked && layout !== undefined && isRow(value) ? requireWholeRow(value, layout) : value
   }
 }
 

@@ -1,7 +1,7 @@
 /**
  * The reads of a region that is backed by a database (its store). Each read works like `getOrSet` with the store as the
  * loader. With write-behind, the cache may hold an unflushed write of only some columns. A read then takes the other
- * columns from the table.
+ * columns from the table, or fails. It never returns a part of a row.
  */
 
 import { toCacheError } from '../../kernel/errors.ts'
@@ -19,11 +19,11 @@ import {
   type LoadSettings,
   loadSettings,
 } from '../loading/load-options.ts'
-import { loadFromStore } from '../loading/loading-calls.ts'
+import { type LoadGuard, loadFromStore } from '../loading/loading-calls.ts'
 import type { Entry } from '../operations/entry.ts'
 import { keysOf } from '../operations/many-keys.ts'
 import { readChecked, readRawEntry } from '../operations/reads.ts'
-import type { ReadOptions } from '../options/client-options.ts'
+import type { CallOptions, ReadOptions } from '../options/client-options.ts'
 import { inPortions } from './in-portions.ts'
 import type { RecordWithValue } from './pending-records.ts'
 import { parseNote } from './record-note.ts'
@@ -39,7 +39,6 @@ export interface StoredReadsParts {
   readonly wholeRowCalls: RegionCalls
   readonly store: RegionStore
   readonly settings: StoreSettings
-  readonly hasSchema: boolean
 }
 
 /** The version of a value that was loaded but is not cached. No write condition matches it. */
@@ -63,6 +62,21 @@ export class StoredReads {
   /** The calls that read cached rows in the region's current write mode. */
   get calls(): RegionCalls {
     return this.#callsFor(this.#writeMode())
+  }
+
+  /** Whether a cached value may be a partial write that the format cannot recognize, because the columns are unknown. */
+  get lacksLayout(): boolean {
+    const { table } = this.#parts.store.link
+    return table !== undefined && table.layout === undefined && this.#writeMode() === 'behind'
+  }
+
+  /** How `getOrSet` reads whole rows, or undefined if the cache holds no partial writes of this region. */
+  get loadGuard(): LoadGuard | undefined {
+    if (this.#parts.store.link.table === undefined || this.#writeMode() !== 'behind') return undefined
+    return {
+      calls: this.#parts.wholeRowCalls,
+      run: (key, { signal }, load) => this.#loadWholeRow(key, signal && { signal }, load),
+    }
   }
 
   get(key: string, callerOptions: ReadOptions | undefined): Promise<unknown> {
@@ -100,7 +114,8 @@ export class StoredReads {
     const { read, allowStale, tags, maxStaleness } = options ?? {}
     if ((read ?? allowStale ?? tags ?? maxStaleness) === undefined) return this.#load(key, options, false)
     // These options apply only to the cached copy, so read that first and load after a miss.
-    return readChecked(this.calls, 'get', key, options).then((value) =>
+    const readCopy = (): Promise<unknown> => readChecked(this.calls, 'get', key, options)
+    return (this.lacksLayout ? this.#readWithoutLayout(key, options, readCopy) : readCopy()).then((value) =>
       value === undefined ? this.#load(key, options, true) : value,
     )
   }
@@ -116,7 +131,7 @@ export class StoredReads {
       Entry<unknown> | undefined
     >
     const entry = await entryRead.catch(() => undefined)
-    if (entry?.value !== undefined) return entry
+    if (entry?.value !== undefined && !this.lacksLayout) return entry
     if (mode === 'behind' && store.link.table !== undefined) {
       // The value is read after its version, so the version is never the newer of the two. A write that is conditional
       // on that version may fail needlessly, but never succeeds wrongly.
@@ -192,8 +207,32 @@ export class StoredReads {
     const priorMiss = hasMissed ? { tags: encodeTags(options?.tags ?? []) } : undefined
     const load = (): Promise<unknown> =>
       loadFromStore(this.#callsFor(mode), key, this.#loader, settings, mode === 'behind', priorMiss)
-    if (mode !== 'behind' || this.#parts.store.link.table === undefined) return load()
-    return load().catch((error: unknown) => this.#recoverFromMismatch(error, key, options, load))
+    const { table } = this.#parts.store.link
+    return mode === 'behind' && table !== undefined ? this.#loadWholeRow(key, options, load) : load()
+  }
+
+  #loadWholeRow(
+    key: string,
+    options: CallOptions | undefined,
+    load: () => Promise<unknown>,
+  ): Promise<unknown> {
+    const value = this.lacksLayout ? this.#readWithoutLayout(key, options, load) : load()
+    return value.catch((error: unknown) => this.#recoverFromMismatch(error, key, options, load))
+  }
+
+  /**
+   * Runs `read` while the table's columns are unknown. A cached value is a whole row unless its key has a pending write,
+   * which may begin or be flushed during the read.
+   */
+  async #readWithoutLayout(
+    key: string,
+    options: CallOptions | undefined,
+    read: () => Promise<unknown>,
+  ): Promise<unknown> {
+    const { records } = this.#parts.store
+    const [earlierRecord, value] = await Promise.all([records.read(key, options), read()])
+    const record = (await records.read(key, options)) ?? earlierRecord
+    return record === undefined ? value : this.#mergeWithTableRow(record)
   }
 
   /**
@@ -203,13 +242,13 @@ export class StoredReads {
   async #recoverFromMismatch(
     firstError: unknown,
     key: string,
-    options: ReadOptions | undefined,
+    options: CallOptions | undefined,
     load: () => Promise<unknown>,
   ): Promise<unknown> {
     for (let error = firstError, loads = 1; ; loads++) {
       if (toCacheError(error).code !== 'SERIALIZATION') throw error
       const record = await this.#parts.store.records.read(key, options)
-      if (record !== undefined) return record.isDeletion ? undefined : this.#mergeWithTableRow(record)
+      if (record !== undefined) return this.#mergeWithTableRow(record)
       // Either the write was flushed meanwhile, or the table's own row does not match the format.
       if (loads === LOADS_MAX) throw error
       try {
@@ -221,17 +260,12 @@ export class StoredReads {
   }
 
   /** Returns the row as it will be after the flush, apart from column defaults and the work of triggers. */
-  async #mergeWithTableRow({ key, value, note }: RecordWithValue): Promise<unknown> {
-    const { calls, store, hasSchema } = this.#parts
+  async #mergeWithTableRow({ key, value, note, isDeletion }: RecordWithValue): Promise<unknown> {
+    if (isDeletion) return undefined
+    const { calls, store } = this.#parts
     const pendingRow = await decodeRow(store.calls, key, value)
     if (!isRow(pendingRow)) return calls.region.format?.check(pendingRow)
-    let row: unknown
-    try {
-      if (parseNote(note).deletion === undefined) row = await store.link.loadOne(key)
-    } catch (error) {
-      // A schema would fill the missing columns with defaults, which the application could write back.
-      if (hasSchema) throw error
-    }
+    const row = parseNote(note).deletion === undefined ? await store.link.loadOne(key) : undefined
     const wholeRow = { ...(isRow(row) && row), ...Object.fromEntries(membersOf(pendingRow)) }
     const layout = store.link.table?.layout
     return calls.region.format?.check(layout === undefined ? wholeRow : onlySelectedColumns(wholeRow, layout))

@@ -86,7 +86,6 @@ export class StoredRegion {
       wholeRowCalls: this.#wholeRowCalls,
       store: this.#store,
       settings,
-      hasSchema: options.schema !== undefined,
     })
     const { ttl, grace } = settings.load
     if (ttl !== undefined || grace !== undefined)
@@ -414,15 +413,24 @@ export class StoredRegion {
       const mutation = new StoreMutation(valueToSend === undefined, options, defaults, amendment)
       mutation.onStored = flusher.onWrite
       if (valueToSend !== undefined) setRawValue(core, mutation, valueToSend)
-      return sendWrite(this.#wholeRowCalls, method, key, mutation, options).catch(async (error: unknown) => {
-        if (options?.when === undefined || toCacheError(error).code !== 'SERIALIZATION') throw error
-        // The condition failed, and the current value is a pending partial row. A read completes it from the table.
-        return { ok: false, current: await this.reads.entry(key, callOptionsOf(options)) }
-      })
+      const outcome = sendWrite(this.#wholeRowCalls, method, key, mutation, options)
+      return options?.when === undefined ? outcome : this.#withWholeRow(outcome, key, options)
     }
     return value === undefined
       ? send(undefined, undefined)
       : writeToTable(this.#store, { key, value, members, options, send })
+  }
+
+  /** If a condition has failed on a value that may be a pending partial row, a read completes it from the table. */
+  async #withWholeRow(write: Promise<WriteOutcome>, key: string, options: SetOptions): Promise<WriteOutcome> {
+    try {
+      const outcome = await write
+      const hasFailed = typeof outcome === 'object' && 'ok' in outcome && !outcome.ok
+      if (!hasFailed || !this.reads.lacksLayout) return outcome
+    } catch (error) {
+      if (toCacheError(error).code !== 'SERIALIZATION') throw error
+    }
+    return { ok: false, current: await this.reads.entry(key, callOptionsOf(options)) }
   }
 
   /** @throws CacheError INVALID_ARGUMENT */

@@ -235,16 +235,15 @@ class TableRun {
     const dice = uniform(this.#random)
     if (dice < 0.5) await this.#write(name, rows, key)
     else if (dice < 0.85) {
-      const row = await rows.get(key)
+      const load = async () => (await this.#table.load([key], new AbortController().signal)).get(key) as Row
+      const row = await (dice < 0.75 ? rows.get(key) : rows.getOrSet(key, load))
       // Skip the check if the read may be inexact:
       // - The application has a near cache, which may lag behind.
       // - A node's clock has stopped, which makes leases unreliable.
-      // - The read could not reach the table, and so returned only the fields that have pending writes.
       const spanMs = this.#nowMs() - sinceMs + LEASE_MAX_MS
       const isExact =
         name !== 'app-near' && !this.#cluster.nodes.some(({ host }) => host.lostTimeWithin(spanMs))
-      if (isExact && (row === undefined || 'sum' in row))
-        this.#checkObservedRow(`a read of ${name}`, key, row, sinceMs)
+      if (isExact) this.#checkObservedRow(`a read of ${name}`, key, row, sinceMs)
     } else if (dice < 0.9) await rows.evict(key)
     else {
       await rows.flush()

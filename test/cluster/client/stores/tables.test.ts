@@ -217,7 +217,6 @@ describe('unflushed write-behind writes to a database table', () => {
     expect(await run(typed.get('a'))).toEqual({ ...ADA, name: 'Eve' })
     table.isDown = true
     expect(await failure(typed.get('a'))).toMatchObject({ code: 'STORAGE_FAILED' })
-    expect(await run(users.get('a'))).toEqual({ name: 'Eve' })
   })
 
   it('partial writes are merged even if the client has never reached the database', async () => {
