@@ -9,7 +9,7 @@ import type { Count } from '../../../src/client/operations/counters.ts'
 import type { Entry } from '../../../src/client/operations/entry.ts'
 import type { Scan } from '../../../src/client/searches/scan.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { type ReferenceModel, Refusal } from './reference-model.ts'
+import { type Loader, type Options, type ReferenceModel, Refusal } from './reference-model.ts'
 import { roundToTick } from './ticks.ts'
 
 export type Method = Exclude<keyof ReferenceModel, 'nowMs' | 'fork' | 'entries'> | 'batch'
@@ -18,6 +18,8 @@ export interface Call {
   readonly method: Method
   /** The arguments of `batch` and `atomic` are the calls that they collect. */
   readonly args: readonly unknown[]
+  /** A write of the key of a `getOrSet`, which is made while the loader runs. */
+  readonly meanwhile?: Call
 }
 
 /** The entries that `noteVersion` has read, by key. */
@@ -35,7 +37,8 @@ export function keysOf(call: Call): string[] {
 }
 
 export function callText(call: Call): string {
-  const { method, args } = call
+  const { method, args, meanwhile } = call
+  if (meanwhile !== undefined) return `${callText({ method, args })} during ${callText(meanwhile)}`
   if (method === 'batch' || method === 'atomic')
     return [`${method}()`, ...partsOf(call).map(callText), 'execute()'].join('.')
   return `${method}(${args.map((arg) => (typeof arg === 'function' ? arg.name : valueText(arg))).join(', ')})`
@@ -52,7 +55,12 @@ export function valueText(value: unknown): string {
 
 /** Returns the result of the call in the model, or its error as a result. */
 export function callModel(model: ReferenceModel, call: Call): unknown {
+  const { meanwhile } = call
   try {
+    if (meanwhile !== undefined) {
+      const [key, load, options] = call.args as [string, Loader, Options?]
+      return model.getOrSet(key, load, options, () => callModel(model, meanwhile))
+    }
     if (call.method !== 'atomic') return invoke(model, call)
     const steps = (isCheck: boolean) =>
       partsOf(call)
@@ -70,6 +78,12 @@ export function callClient(cache: Cache, call: Call, noted: NotedEntries): Promi
 }
 
 async function start(cache: Cache, call: Call, noted: NotedEntries): Promise<unknown> {
+  const { meanwhile } = call
+  if (meanwhile !== undefined) {
+    const load = call.args[1] as Loader
+    const slowLoad: Loader = (context) => callClient(cache, meanwhile, noted).then(() => load(context))
+    return invoke(cache, { ...call, args: call.args.with(1, slowLoad) })
+  }
   switch (call.method) {
     case 'batch':
     case 'atomic': {

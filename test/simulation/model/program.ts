@@ -75,7 +75,7 @@ const THEMES: readonly (readonly Method[])[] = [
   [],
   ['update', 'update', 'update', 'invalidateTags'],
   ['update', 'update', 'update', 'update', 'update', 'update', 'invalidateTags', 'invalidateTags', 'get'],
-  ['getOrSet', 'getOrSet', 'getOrSet', 'getOrSetMany', 'has', 'invalidateTags'],
+  ['getOrSet', 'getOrSet', 'getOrSet', 'getOrSet', 'getOrSetMany', 'has', 'invalidateTags', 'invalidateTags'],
   ['touch', 'touch', 'touch', 'touch', 'getAndTouch', 'getAndTouch', 'count', 'ttl'],
 ]
 export const METHODS: readonly Method[] = [
@@ -95,6 +95,8 @@ export const METHODS: readonly Method[] = [
     'atomic',
   ] as const),
 ]
+
+const SKIP = named<Change>('skip', (_, context) => context.skip())
 
 export function drawProgram(seed: number): Program {
   return new Draw(seed).program()
@@ -198,7 +200,24 @@ class Draw {
     const args = this.#arguments(method, key, isInGroup)
     const last = args.at(-1)
     const hasNoOptions = last?.constructor === Object && Object.keys(last).length === 0
-    return { method, args: hasNoOptions ? args.slice(0, -1) : args }
+    return {
+      method,
+      args: hasNoOptions ? args.slice(0, -1) : args,
+      ...(method === 'getOrSet' && this.#maybe({ meanwhile: this.#writeDuringLoad(key) }, 0.3)),
+    }
+  }
+
+  /** Most of these writes do nothing if the key has no entry. */
+  #writeDuringLoad(key: string): Call {
+    const set: Call = { method: 'set', args: [key, [++this.#lastId]] }
+    const check: Call = { method: 'check', args: [key, 'present'] }
+    return this.#pick<Call>([
+      ...(['set', 'update', 'delete'] as const).map((method) => this.#call(method, key)),
+      { method: 'set', args: [...set.args, { when: 'present' }] },
+      { method: 'update', args: [key, SKIP] },
+      { method: 'count', args: [key, 1, { when: 'present' }] },
+      { method: 'atomic', args: [check, set] },
+    ])
   }
 
   #arguments(method: Method, key: string, isInGroup: boolean): unknown[] {
@@ -312,7 +331,7 @@ class Draw {
     }
     if (this.#chance(0.75)) return named(`add ${id}`, add)
     return this.#pick([
-      named<Change>('skip', (_, context) => context.skip()),
+      SKIP,
       named<Change>('delete', (_, context) => context.delete()),
       named<Change>(`add ${id} and throw`, (value, context) => fail(add(value, context))),
     ])

@@ -66,8 +66,11 @@ interface Entry {
   /** From this time on, the entry is stale for `graceMs`, and then gone. */
   readonly expiresAtMs: number
   readonly graceMs: number
-  /** The tags invalidated since the entry was stored or got new tags. A read that names one misses. */
-  readonly invalidatedTags: readonly string[]
+  /**
+   * The tags of others that were invalidated since the entry was stored or got new tags. To a read that names one, the
+   * entry is stale until the given time, and then gone.
+   */
+  readonly invalidatedTags: Readonly<Record<string, number>>
   /** The versions that have not changed since `noteVersion` read them. */
   readonly noted: readonly NotedVersion[]
 }
@@ -77,6 +80,8 @@ export class ReferenceModel {
   /** The entries are public, so that two models can be compared. */
   entries: Map<string, Entry> = new Map()
   readonly #settings: ModelSettings
+  /** When the stale period of each invalidated tag ends. */
+  #staleEnds = new Map<string, number>()
 
   constructor(settings: ModelSettings) {
     this.#settings = settings
@@ -87,6 +92,7 @@ export class ReferenceModel {
     const copy = new ReferenceModel(this.#settings)
     copy.nowMs = this.nowMs
     copy.entries = new Map(this.entries)
+    copy.#staleEnds = new Map(this.#staleEnds)
     return copy
   }
 
@@ -170,7 +176,7 @@ export class ReferenceModel {
       value: this.#settings.roundTrip(value),
       tags: options.tags ?? old.tags,
       graceMs: options.grace ?? old.graceMs,
-      invalidatedTags: options.tags ? [] : old.invalidatedTags,
+      invalidatedTags: options.tags ? {} : old.invalidatedTags,
       noted: [],
     })
     return value
@@ -256,10 +262,13 @@ export class ReferenceModel {
     }
   }
 
-  getOrSet(key: string, load: Loader, options: Options = {}): unknown {
-    const cached = this.#find(key)
+  /** @param write a write of the key that is made while the loader runs */
+  getOrSet(key: string, load: Loader, options: Options = {}, write?: () => unknown): unknown {
+    const tags = options.tags ?? []
+    const cached = this.#find(key, { tags })
     if (!options.fresh && cached !== undefined) return cached.value
-    const previous = this.#find(key, { allowStale: true })
+    const previous = this.#find(key, { tags, allowStale: true })
+    const isOutdated = write !== undefined && this.#outdatesLoad(key, write)
     let stored = options
     let isSkipped = false
     let value: unknown
@@ -278,7 +287,7 @@ export class ReferenceModel {
       if (options.fallback !== undefined) return options.fallback
       throw error
     }
-    if (!isSkipped) this.#storeLoaded(key, value, stored)
+    if (!isSkipped && !isOutdated) this.#storeLoaded(key, value, stored, previous)
     return value
   }
 
@@ -291,12 +300,18 @@ export class ReferenceModel {
   }
 
   invalidateTags(tags: readonly string[], { mode, expireAfter = NEVER }: Options = {}): void {
-    for (const [key, entry] of this.entries) {
-      this.entries.set(key, {
-        ...entry,
-        invalidatedTags: [...new Set([...entry.invalidatedTags, ...tags])].sort(),
-      })
-      if (entry.tags.some((tag) => tags.includes(tag))) this.#remove(key, mode === 'stale' ? expireAfter : 0)
+    const staleMs = mode === 'stale' ? expireAfter : 0
+    for (const tag of tags) {
+      // Of two stale periods that overlap, the earlier end counts.
+      const earlierEndMs = this.#staleEnds.get(tag) ?? 0
+      const endMs = Math.min(this.nowMs + staleMs, earlierEndMs > this.nowMs ? earlierEndMs : NEVER)
+      this.#staleEnds.set(tag, endMs)
+      for (const [key, entry] of this.entries) {
+        const { invalidatedTags: known } = entry
+        const invalidatedTags = { ...known, [tag]: Math.min(endMs, known[tag] ?? NEVER) }
+        if (entry.tags.includes(tag)) this.#remove(key, staleMs)
+        else this.entries.set(key, { ...entry, invalidatedTags })
+      }
     }
   }
 
@@ -321,7 +336,9 @@ export class ReferenceModel {
 
   #find(key: string, { allowStale, tags = [] }: Options = {}): Entry | undefined {
     const entry = this.entries.get(key)
-    if (entry === undefined || tags.some((tag) => entry.invalidatedTags.includes(tag))) return undefined
+    if (entry === undefined) return undefined
+    const staleEnds = tags.flatMap((tag) => entry.invalidatedTags[tag] ?? [])
+    if (staleEnds.some((endMs) => !allowStale || endMs <= this.nowMs)) return undefined
     return this.nowMs < entry.expiresAtMs + (allowStale ? entry.graceMs : 0) ? entry : undefined
   }
 
@@ -344,16 +361,23 @@ export class ReferenceModel {
       tags: [...new Set(options.tags)].sort(),
       ...this.#lifetime(options.ttl ?? this.#defaultTtlMs() ?? NEVER),
       graceMs: options.grace ?? 0,
-      invalidatedTags: [],
+      invalidatedTags: {},
       noted: [],
     })
   }
 
-  #storeLoaded(key: string, value: unknown, options: Options): void {
+  /** Makes the write. It outdates a load if it changes the entry, and also if it finds none to change. */
+  #outdatesLoad(key: string, write: () => unknown): boolean {
+    const before = this.#read(key)
+    write()
+    return before === undefined || this.entries.get(key) !== before
+  }
+
+  #storeLoaded(key: string, value: unknown, options: Options, previous: Entry | undefined): void {
     const { ttl = this.#defaultTtlMs() ?? LOAD_TTL_MS, negativeTtl } = options
     if (value !== undefined) this.#store(key, value, { ...options, ttl })
     else if (negativeTtl !== undefined) this.#store(key, value, { ...options, ttl: negativeTtl })
-    else this.entries.delete(key)
+    else if (previous !== undefined) this.entries.delete(key)
   }
 
   /** Makes the entry stale for its grace period, but at most for `staleMsMax`. */
