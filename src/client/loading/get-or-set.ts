@@ -31,9 +31,16 @@ import { type BusyKey, BusyKeys } from './busy-keys.ts'
 import { FetchCall, type FetchResult } from './fetch-call.ts'
 import { leaseCall } from './lease-call.ts'
 import { copierOf, failureOutcome, type LoadOutcome, outcomeForWaiter } from './load-end.ts'
-import { FailedLoad, isFailedLoadClass, isRefreshDue, type LoadSettings } from './load-options.ts'
+import {
+  FailedLoad,
+  type GetOrSetOptions,
+  isFailedLoadClass,
+  isRefreshDue,
+  type LoadSettings,
+} from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, loadDurations } from './load-tables.ts'
+import { coversTags, tryEncodeTags } from './load-tags.ts'
 import { whenStoredElsewhere } from './stored-elsewhere.ts'
 
 /** These errors are not caused by an outage. They are thrown, because loading without the cluster would hide them. */
@@ -67,6 +74,8 @@ interface JoinableLoad {
 interface LeasedLoad extends JoinableLoad {
   /** The sequence number of the FETCH that was granted the lease. */
   readonly request: number
+  /** The tags of the load's call. The primary's confirmation says nothing about others. */
+  readonly tags: GetOrSetOptions['tags']
   /** Whether the load has answered its own caller. */
   hasAnswered: boolean
   /** Whether the load has no lease after all, and another process has stored the value meanwhile. */
@@ -138,6 +147,8 @@ export class GetOrSet {
   #readNearCache(near: NearCache, call: LoadCall, hasRefreshOption: boolean): unknown {
     const entry = near.entry(call.region, call.key)
     if (entry === undefined || entry.isAbsent || (hasRefreshOption && entry.head === undefined)) return MISS
+    // A near cache learns only of the invalidations of an entry's own tags.
+    if (!coversTags(entry.tags, call.settings.options.tags)) return MISS
     const value = near.valueOf(entry)
     if (isRateLimitState(value)) return MISS
     if (hasRefreshOption && entry.head !== undefined)
@@ -275,7 +286,9 @@ export class GetOrSet {
       const end = await this.#awaitOutcome(load.end, Math.min(waitDeadlineMs, load.untilMs))
       if (end === undefined) return undefined
       const isNewEnough = load.request > firstRequestNumber
-      if (end.confirmedUpToRequest >= firstRequestNumber && (isNewEnough || modeOf(call) === FetchMode.load))
+      const mayTakeOlder =
+        modeOf(call) === FetchMode.load && coversTags(load.tags, call.settings.options.tags)
+      if (end.confirmedUpToRequest >= firstRequestNumber && (isNewEnough || mayTakeOlder))
         return outcomeForWaiter(end) ?? (await this.#loadUnshared(call, callDeadlineMs))
       const own = isNewEnough ? outcomeForWaiter(end) : undefined
       if (own !== undefined) return own
@@ -321,7 +334,7 @@ export class GetOrSet {
       acceptsStale,
       loadMs: leaseMs,
       ticket,
-      tags: missed?.tags,
+      tags: missed?.tags ?? tryEncodeTags(settings.options.tags),
       deadlineMs: this.#core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
@@ -382,7 +395,13 @@ export class GetOrSet {
   #startLeasedLoad(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
     const run = new LoadRun(this.#core, { ...call, ...lease, lastRequestNumber: this.#lastRequestNumber })
-    const load = { ...this.#toJoinableLoad(call, run), request, hasAnswered: false, isOvertaken: false }
+    const load = {
+      ...this.#toJoinableLoad(call, run),
+      request,
+      tags: call.settings.options.tags,
+      hasAnswered: false,
+      isOvertaken: false,
+    }
     const busy = this.#busyKeys.enter(key)
     busy.loads ??= new KeyMap()
     busy.loads.set(region, key, load)
@@ -528,9 +547,10 @@ export class GetOrSet {
   }
 
   #staleFromNearCache({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
-    const { grace } = settings.options
+    const { grace, tags } = settings.options
     if (!settings.acceptsStale || grace === undefined) return undefined
-    return this.#core.near?.of(region).readStale(region, key, parseGraceMs(grace))
+    const stale = this.#core.near?.of(region).readStale(region, key, parseGraceMs(grace))
+    return coversTags(stale?.tags, tags) ? stale : undefined
   }
 
   /** Reloads a fresh entry in the background, if `refreshAhead` or `earlyExpiration` says that it is due. */

@@ -12,12 +12,13 @@ import { uniform } from '../../kernel/random.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { isOutage } from '../../kernel/timing/retrying.ts'
 import { submitCall } from '../calls/call.ts'
-import { encodeTags, listOfTags } from '../calls/mutation.ts'
+import { listOfTags } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { NotStored } from '../connection/connection-status.ts'
 import type { Entry } from '../operations/entry.ts'
+import { FAILING_CONDITION } from '../operations/failing-condition.ts'
 import { notFoundMutation, type SetMutation, setMutation } from '../operations/set.ts'
 import { parseTtlMs, type SetOptions } from '../options/client-options.ts'
 import { backgroundStores } from './background-stores.ts'
@@ -39,14 +40,13 @@ import {
   type LoadSettings,
 } from './load-options.ts'
 import { loadDurations } from './load-tables.ts'
+import { tryEncodeTags } from './load-tags.ts'
 import { warnOfLostMethods } from './lost-methods.ts'
 
 /** How often the lease is renewed. The node may give it to another client after 2 s without a renewal. */
 const RENEW_INTERVAL_MS = 500
 /** Returned by a loader that wants nothing stored. */
 const SKIPPED = Symbol('skipped')
-/** A condition that always fails, because no entry has this version. */
-const FAILING_CONDITION: SetOptions['when'] = { version: { partitionEpoch: 0, sequence: 0 } }
 
 /**
  * A load that ends with an AbortError after this time counts as failed for other processes, so that they do not all wait
@@ -388,13 +388,8 @@ export class LoadRun {
     return this.#request.lastRequestNumber?.() ?? 0
   }
 
-  /** Returns undefined if there are no tags, or if they cannot be encoded, for example because there are too many. */
   #encodedTags(): Uint8Array | undefined {
-    try {
-      return encodeTags(this.#allTags())
-    } catch {
-      return undefined
-    }
+    return tryEncodeTags(this.#allTags())
   }
 
   /** Returns the client's default time to live, or else the region's, or else 30 s. A result of 0 means no expiry. */

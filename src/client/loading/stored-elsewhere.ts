@@ -9,6 +9,7 @@ import { submitCall } from '../calls/call.ts'
 import { ReadCall } from '../calls/read-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { LoadCall } from './load-run.ts'
+import { tryEncodeTags } from './load-tags.ts'
 
 const POLL_MS = 200
 
@@ -35,7 +36,7 @@ export async function whenStoredElsewhere(
       0,
       deadline,
       undefined,
-      missed?.tags,
+      missed?.tags ?? tryEncodeTags(settings.options.tags),
     )
     if ((await submitCall(core, read).catch(() => undefined)) !== undefined) return
   }

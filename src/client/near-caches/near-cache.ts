@@ -118,9 +118,15 @@ export class NearCache implements NearStore {
    * Returns a value even if it expired up to `graceMs` ago. `maxStaleness` still applies, because another client may
    * have deleted the key.
    */
-  readStale(region: RegionHandle, key: string, graceMs: number): { readonly value: unknown } | undefined {
+  readStale(
+    region: RegionHandle,
+    key: string,
+    graceMs: number,
+  ): Pick<NearEntry, 'value' | 'tags'> | undefined {
     const entry = this.entry(region, key, this.#stalenessMs, graceMs)
-    return entry === undefined || entry.isAbsent ? undefined : { value: this.valueOf(entry) }
+    return entry === undefined || entry.isAbsent
+      ? undefined
+      : { value: this.valueOf(entry), tags: entry.tags }
   }
 
   /** Returns the entry's value: a copy or a shared object, as the option `values` says. */

@@ -23,6 +23,7 @@ import { readFailedCondition } from '../calls/shown-entry.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { type RawValue, rawCodec } from '../codecs/raw-value.ts'
 import { type Entry, type EntryHead, readVersion } from '../operations/entry.ts'
+import { FAILING_CONDITION } from '../operations/failing-condition.ts'
 import { SetMutation } from '../operations/set.ts'
 import { durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { explainTimeout } from '../order/busy-keys.ts'
@@ -124,14 +125,16 @@ export class UpdateSteps {
     }
   }
 
-  /** Stores the draft, unless nothing has changed. @returns the version that was stored, if any */
+  /** Stores the draft, unless it is the entry that was read. @returns the version that was stored, if any */
   async write(draft: Draft, options: WriteOptions | undefined): Promise<Version | 'conflict' | undefined> {
     const { core, region, defaults } = this.#calls
-    if (!draft.isChanged) {
+    if (!draft.isChanged && draft.original !== undefined) {
       this.giveUpTurn()
       return undefined
     }
-    const mutation = new UpdateMutation(draft, this.#turn, options, defaults)
+    const mutation = draft.isChanged
+      ? new UpdateMutation(draft, this.#turn, options, defaults)
+      : new AbsenceCheck(this.#turn, options, defaults)
     if (draft.value !== undefined) {
       this.#services.values.encode(draft.value)
       mutation.setValue(this.#services.values, core.valueBytesMax, core.copies)
@@ -274,9 +277,44 @@ class UpdateRead extends ReadCall {
   }
 }
 
-/** Stores or deletes the entry if it is still the original. It resolves to false if it is not. */
-class UpdateMutation extends SetMutation {
+/** The write of a group, by which a later invalidation of this client finds the group. */
+class GroupWrite extends SetMutation {
   entry: StoredEntry | undefined
+
+  override entriesOf(): StoredEntry[] {
+    return this.entry === undefined ? [] : [this.entry]
+  }
+}
+
+/**
+ * Ends an update that has found no entry and stores none. The write's condition always fails, which ends the lease of a
+ * running load (R49). It resolves to false if the key has an entry by now, because that may be the result of the load.
+ */
+class AbsenceCheck extends GroupWrite {
+  readonly #turn: number
+
+  constructor(turn: number, options: WriteOptions | undefined, defaults: WriteDefaults) {
+    super(Opcode.fill, options, defaults)
+    this.#turn = turn
+    this.value = new Uint8Array(0)
+    this.setCondition(FAILING_CONDITION)
+  }
+
+  override encode(...parts: Parameters<Mutation['encode']>): void {
+    writeUpdate(parts[0], this.#turn, 0)
+    super.encode(...parts)
+  }
+
+  override readResult(...[status, r, , region, key]: Parameters<Mutation['readResult']>): boolean {
+    expectStatus(status, Status.conditionFailed)
+    const hasEntry = r.bytes[r.at] !== 0
+    readFailedCondition(r, undefined, region, key)
+    return !hasEntry
+  }
+}
+
+/** Stores or deletes the entry if it is still the original. It resolves to false if it is not. */
+class UpdateMutation extends GroupWrite {
   readonly #original: Original | undefined
   readonly #turn: number
   #keeps = 0
@@ -304,10 +342,6 @@ class UpdateMutation extends SetMutation {
   /** The write always has a condition, although only `encode` sets it. */
   override get isDroppable(): boolean {
     return false
-  }
-
-  override entriesOf(): StoredEntry[] {
-    return this.entry === undefined ? [] : [this.entry]
   }
 
   override encode(...parts: Parameters<Mutation['encode']>): void {

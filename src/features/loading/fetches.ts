@@ -238,7 +238,7 @@ export class Fetches {
     const { engine } = this.#ports
     const includesValue = this.#fitsInResult(entry, context)
     if (includesValue) {
-      writeEntryHead(engine, entry, w)
+      writeEntryHead(engine, entry, w, context.op.isStaleByTag)
       this.#fetchedEntry = entry
     }
     w.varint(engine.valueBytes(entry))

@@ -66,7 +66,8 @@ export class SessionNearCache implements ReadCopies {
   /**
    * Tracks the key for the client's near cache. This happens in the event-loop turn of the read, so that no change is
    * missed (R70). Only the primary tracks keys, because only it learns of each change. Reads that name tags are not
-   * tracked, because their result also depends on those tags.
+   * tracked, because their result also depends on those tags. A FETCH is, because it gets here only with an entry, which
+   * a read without tags finds too.
    */
   register(
     replica: Replica,
@@ -76,7 +77,7 @@ export class SessionNearCache implements ReadCopies {
     nowMs: number,
   ): void {
     const { engine, replicator, dispatcher } = this.#ports
-    if (replica.role !== 'primary' || op.tagCount > 0) return
+    if (replica.role !== 'primary' || (op.tagCount > 0 && op.opcode !== Opcode.fetch)) return
     const region = replicator.region(op.regionId)
     const isCoherent = region?.coherent === true
     // In a region with majority or linearizable reads, `get` promises more than a near cache can guarantee.

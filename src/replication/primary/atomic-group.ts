@@ -201,8 +201,12 @@ export class AtomicGroup {
   #passesCheck(partition: number, check: Operation, body: Uint8Array, nowMs: number): boolean {
     const { engine } = this.#parts
     const entry = this.#findFreshEntry(partition, check, body, nowMs)
-    if (check.opcode === Opcode.get) return entry !== undefined && this.#hasExpectedValue(entry, check, body)
-    return conditionHolds(engine, check, entry)
+    const passes =
+      check.opcode === Opcode.get
+        ? entry !== undefined && this.#hasExpectedValue(entry, check, body)
+        : conditionHolds(engine, check, entry)
+    if (!passes && entry === undefined) this.#keys.onEntryMissed(partition, check, body)
+    return passes
   }
 
   /** Whether the entry has the value that the check names. Compressed values are compared by their original bytes. */
@@ -289,9 +293,10 @@ export class AtomicGroup {
 
   /** Decides INCREMENT and COUNT. */
   #count(write: KeyWrite, before: KeyState | undefined, results: ByteWriter): KeyState | undefined {
-    const { op, nowMs } = write
+    const { replica, op, body, nowMs } = write
     const isCount = op.opcode === Opcode.count
     if (isCount && op.condition !== ConditionCode.none && before === undefined) {
+      this.#keys.onEntryMissed(replica.partition, op, body)
       results.uint8(Status.absent)
       return before
     }

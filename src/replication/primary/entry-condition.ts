@@ -39,10 +39,10 @@ export function changesNothing(
   body: Uint8Array,
   nowMs: number,
 ): boolean {
-  if (op.opcode !== Opcode.set && !specOf(op.opcode).needsEntry) return false
+  const storesValue = op.opcode === Opcode.set || op.opcode === Opcode.fill
+  if (!storesValue && !specOf(op.opcode).needsEntry) return false
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
   const storedEntry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-  if (op.opcode !== Opcode.set)
-    return storedEntry === NO_ENTRY || engine.freshness(storedEntry, nowMs) === Freshness.gone
+  if (!storesValue) return storedEntry === NO_ENTRY || engine.freshness(storedEntry, nowMs) === Freshness.gone
   return !conditionHolds(engine, op, isPresent(engine, storedEntry, nowMs) ? storedEntry : undefined)
 }

@@ -8,7 +8,7 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isAbsence, withoutAbsenceMark } from '../../wire/absences.ts'
-import { Codec, CountRestart, keepsExpiry, Opcode } from '../../wire/operations.ts'
+import { Codec, CountRestart, keepsExpiry, Opcode, type Operation } from '../../wire/operations.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import {
   EffectKind,
@@ -219,6 +219,15 @@ export class KeyWrites {
     this.keyEffect(w, write, kind, effectKind, result)
     if (effectKind === EffectKind.expiry) w.float64(keptUntilMs)
     return true
+  }
+
+  /**
+   * Notes that a condition has failed because the key has no entry. The caller may have changed the source of the value
+   * all the same, so a running load must not store its result (R49).
+   */
+  onEntryMissed(partition: number, op: Operation, body: Uint8Array): void {
+    const { engine, features } = this.#node
+    features.entries.keyWritten(partition, engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd))
   }
 
   /** Encodes an effect that consists of the key. */

@@ -156,9 +156,11 @@ export class WriteDecider {
 
   /** Returns whether the write's condition holds for the fresh entry. If not, it answers with that entry. */
   checkCondition(write: Write, entry: EntryIndex | undefined): boolean {
-    const { replica, op, outcome } = write
+    const { replica, op, body, outcome } = write
     const isAdmitted = op.turn < 0 || this.#parts.features.writes.admitsUpdate(write)
     if (isAdmitted && conditionHolds(this.#parts.engine, op, entry)) return true
+    const isLoad = (op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded) && op.token > 0
+    if (entry === undefined && !isLoad) this.keys.onEntryMissed(replica.partition, op, body)
     const w = this.#scratch
     w.clear()
     writeCurrentEntry(this.#parts.engine, entry, w)

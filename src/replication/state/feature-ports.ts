@@ -21,7 +21,7 @@ export interface StatePorts {
 
 /** Is told of the changes of entries on every replica, in the event-loop turn of the change. */
 export interface EntryObserver {
-  /** A client has set or deleted the key, whether or not it has an entry. */
+  /** A client has set or deleted the key, or found no entry to change. */
   keyWritten(partition: number, hash: number): void
   /** A client has cleared the keys with this prefix, whether or not they have entries. */
   keysCleared(partition: number, regionId: number, prefix: Uint8Array): void

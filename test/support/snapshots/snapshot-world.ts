@@ -23,6 +23,7 @@ import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { simulatedSnapshotStore } from '../../../src/testing/simulated-snapshot-store.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
+import { withoutAbsenceMark } from '../../../src/wire/absences.ts'
 
 const HASH_KEY = { low: 0x1234_5678, high: 0x9abc_def0 }
 export const CLUSTER_ID = 'cluster-1'
@@ -175,7 +176,7 @@ export class SnapshotWorld {
     draft.key = keyOf(number)
     draft.keyEnd = draft.key.length
     draft.hash = engine.hashKey(draft.regionId, draft.key, 0, draft.keyEnd)
-    draft.codec = this.below(256)
+    draft.codec = withoutAbsenceMark(this.below(256))
     draft.createdAtMs = this.time.wallMs()
     draft.expiresAtMs = expiresAtMs
     draft.graceMs = graceMs
