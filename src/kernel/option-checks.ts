@@ -51,6 +51,7 @@ export function refuseUnknown<O, const N extends string>(options: O, known: AllO
 
 /** Warns of unknown options. It is only for reads, and for objects whose properties another library defines. */
 export function warnOfUnknown<O, const N extends string>(options: O, known: AllOf<O, N>, what: string): void {
+  if (isPromise(options)) throw invalidArgument(`the options of ${what} are a promise: await it`)
   for (const name of unknownOf(Object(options), known))
     ignoredArguments.warn(`${what} ignored the option ${shown(name)}; it takes: ${known.join(', ')}`)
 }

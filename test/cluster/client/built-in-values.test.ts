@@ -181,7 +181,9 @@ describe.each<[string, ConnectOptions]>([
 
   it('is what JSON.stringify makes of it with the serializer json, or was refused if that is {}', async () => {
     // `JSON.stringify` leaves functions out, and throws for a BigInt.
-    const objects = [...EXACT, ...REFUSED, ...PLATFORM].filter((value) => typeof value !== 'function' && !value.constructor.name.startsWith('Big'))
+    const objects = [...EXACT, ...REFUSED, ...PLATFORM].filter(
+      (value) => typeof value !== 'function' && !value.constructor.name.startsWith('Big'),
+    )
     await storeEach({ ...options, serializer: 'json' }, objects, (value, outcome) => {
       const text = JSON.stringify(value)
       expect(outcome, inspect(value)).toEqual(text === '{}' ? 'refused' : { read: JSON.parse(text) })

@@ -19,11 +19,10 @@ export const NOT_DRAWN = {
   regionName: 'It is a property.',
   status: 'It is a property.',
   on: 'It stores a listener in the client.',
-  close: 'It ends the traffic of its client. Every run calls it at the end.',
-  [Symbol.asyncDispose]: 'It is the same as `close`.',
+  close: 'It ends the traffic of its client, as `Symbol.asyncDispose` does. Every run calls it at the end.',
 } as const
 
-export type DrawnMethod = Exclude<keyof StoredCache, keyof typeof NOT_DRAWN>
+export type DrawnMethod = Exclude<keyof StoredCache, keyof typeof NOT_DRAWN | typeof Symbol.asyncDispose>
 
 type Traits = Omit<ClientCall, 'name' | 'run'>
 

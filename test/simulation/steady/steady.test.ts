@@ -92,7 +92,12 @@ describe('the workload generator', () => {
   it('covers every member of the client, or lists the reason for leaving it out', async () => {
     const { cache } = await openOwnCluster()
     const members = [...Reflect.ownKeys(cache), ...Reflect.ownKeys(Object.getPrototypeOf(cache))]
-    const listed = [...Object.keys(CLIENT_CALLS), ...Reflect.ownKeys(NOT_DRAWN), ...INTERNAL_MEMBERS]
+    const listed = [
+      ...Object.keys(CLIENT_CALLS),
+      ...Object.keys(NOT_DRAWN),
+      Symbol.asyncDispose,
+      ...INTERNAL_MEMBERS,
+    ]
     // The mark by which the other package recognizes a client is not a call.
     const names = members.map(String).filter((name) => !name.endsWith(' CacheClient)'))
     expect(names.sort()).toEqual(listed.map(String).sort())

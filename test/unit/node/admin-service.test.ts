@@ -78,8 +78,7 @@ describe('a cluster', () => {
     expect(await desk.service.clusterSafe({})).toEqual({ safe: true, reasons: [] })
     const { safe, findings } = await desk.service.clusterCheck({})
     expect(safe).toBe(true)
-    // The only finding is that the topology is still at the lowest feature level, which every release can read.
-    expect(findings.map(({ severity, code }) => [severity, code])).toEqual([['info', 'feature-level']])
+    expect(findings).toEqual([])
     desk.cluster.fail('n1')
     expect((await desk.reasons()).join()).toMatch(/failed: n1/)
     desk.cluster.run(2000)
