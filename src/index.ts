@@ -75,6 +75,7 @@ export {
   partitioner,
 } from './client/partitioner.ts'
 export type { RateLimitResult } from './client/rate-limits/rate-limit.ts'
+export type { LostRemoval } from './client/removals/removal.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
 export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'

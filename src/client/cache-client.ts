@@ -6,7 +6,7 @@
 import { invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { checkFlag, isSignalName, refuseUnknown } from '../kernel/option-checks.ts'
-import type { Duration } from '../kernel/units.ts'
+import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { Opcode } from '../wire/operations.ts'
 import type { StoredCache } from './cache.ts'
@@ -88,6 +88,8 @@ import type {
 import { checkRegionOptions, type RegionOptions } from './options/region-options.ts'
 import { shareInternalClass } from './other-package.ts'
 import { type RateLimitResult, rateLimit } from './rate-limits/rate-limit.ts'
+import { repeatIfFailed } from './removals/failed-removals.ts'
+import type { LostRemoval } from './removals/removal.ts'
 import { type InvalidationStrategy, invalidate, registerStrategy } from './searches/invalidation.ts'
 import { allKeys, type Scan, scan } from './searches/scan.ts'
 import { StoreInspector } from './stores/store-inspector.ts'
@@ -217,7 +219,9 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
       const mutation = new StorelessDeleteMutation(this.#calls.region, checkedOptions, this.#calls.defaults)
       mutation.setCondition(checkedOptions?.when)
       mutation.setMode(checkedOptions?.mode)
-      return mutation
+      return checkedOptions?.when === undefined
+        ? repeatIfFailed(this.#calls, mutation, checkedOptions)
+        : mutation
     }) as Promise<boolean>
   }
 
@@ -322,20 +326,17 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   mdelete(keys: Iterable<string> | AsyncIterable<string>, options?: WriteOptions): Promise<number> {
-    if (this.#storedRegion !== undefined) return this.#storedRegion.mdelete(keys, options)
+    const { removals } = this.#core
+    if (this.#storedRegion !== undefined) return removals.track(this.#storedRegion.mdelete(keys, options))
     return this.#calls.enterSteps('mdelete', undefined, options, (checkedOptions) =>
-      deleteMany(this.#calls, keys, checkedOptions),
+      removals.track(deleteMany(this.#calls, keys, checkedOptions)),
     )
   }
 
   evict(key: string, options?: WriteOptions): Promise<boolean> {
     if (this.#storedRegion !== undefined) return this.#storedRegion.evict(key, options)
-    return write(
-      this.#calls,
-      'evict',
-      key,
-      options,
-      (checkedOptions) => new DeleteMutation(checkedOptions, this.#calls.defaults),
+    return write(this.#calls, 'evict', key, options, (checkedOptions) =>
+      repeatIfFailed(this.#calls, new DeleteMutation(checkedOptions, this.#calls.defaults), checkedOptions),
     ) as Promise<boolean>
   }
 
@@ -461,6 +462,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   on(event: 'notStored', listener: (what: NotStored) => void): () => void
   on(event: 'mismatch', listener: (what: Mismatch) => void): () => void
   on(event: 'storeError', listener: (failure: StoreError) => void): () => void
+  on(event: 'removalLost', listener: (what: LostRemoval) => void): () => void
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   on(event: 'invalidation', listener: (what: Invalidation) => void): () => void
   on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {
@@ -470,9 +472,10 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   async close(options?: CloseOptions): Promise<void> {
     if (!isSignalName(options)) refuseUnknown(options, ['drain', 'timeout'], 'close')
     checkFlag(options?.drain, 'drain')
-    if (options?.timeout !== undefined && options.drain === undefined)
-      throw invalidArgument('the timeout of close needs drain: true')
-    return options?.drain === true ? this.#core.drain(options.timeout) : this.#core.close()
+    if (options?.drain === true) return this.#core.drain(options.timeout)
+    return this.#core.close(
+      options?.timeout === undefined ? undefined : parseDurationMs(options.timeout, 'timeout'),
+    )
   }
 
   [Symbol.asyncDispose](): Promise<void> {

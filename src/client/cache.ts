@@ -54,6 +54,7 @@ import type {
 } from './options/methods.ts'
 import type { RegionOptions } from './options/region-options.ts'
 import type { RateLimitResult } from './rate-limits/rate-limit.ts'
+import type { LostRemoval } from './removals/removal.ts'
 import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
 import type { StoreOptions } from './stores/store-options.ts'
@@ -146,7 +147,10 @@ export interface Cache<V = unknown> extends AsyncDisposable {
     change: (value: T | undefined, context: UpdateContext) => T | undefined,
     options?: UpdateOptions,
   ): Promise<T | undefined>
-  /** Deletes the entry and returns whether there was one. With `when`, deletes only that version. */
+  /**
+   * Deletes the entry and returns whether there was one. With `when`, deletes only that version. If a delete without
+   * `when` fails in an outage, it rejects, and the client repeats it as soon as it can.
+   */
   delete(key: string, options?: DeleteOptions): Promise<boolean>
   /**
    * Drops the cached copy of a row, so that the next read loads it. The row and a pending write stay as they are. The
@@ -324,13 +328,16 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   on(event: 'mismatch', listener: (what: Mismatch) => void): () => void
   /** Calls `listener` when writes could not be flushed to the store of a region. */
   on(event: 'storeError', listener: (failure: StoreError) => void): () => void
+  /** Calls `listener` when a removal that failed in an outage will not be repeated, so that old values may remain. */
+  on(event: 'removalLost', listener: (what: LostRemoval) => void): () => void
   /** Calls `listener` with the error when the function `auth.token` fails. */
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   /** Calls `listener` when entries of the near cache were dropped or replaced. */
   on(event: 'invalidation', listener: (what: Invalidation) => void): () => void
   /**
-   * Closes the client with all its regions. Pending calls reject with CLOSED, or OUTCOME_UNKNOWN for writes already
-   * sent. With `drain` it waits for them first.
+   * Closes the client with all its regions. It first finishes the removals and releases of locks that were already
+   * called, within `timeout`. Other pending calls reject with CLOSED, or OUTCOME_UNKNOWN for writes already sent. With
+   * `drain` it waits for them too.
    */
   close(options?: CloseOptions): Promise<void>
 }

@@ -38,6 +38,7 @@ import { newVersion } from './operations/version-origin.ts'
 import { CallOptionsCheck } from './options/call-options.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
 import type { CallOrder } from './order/call-order.ts'
+import { CalledRemovals } from './removals/called-removals.ts'
 
 /** Largest decompressed value that is accepted, in bytes. */
 const DECOMPRESSED_BYTES_MAX = 256 * 1024 * 1024
@@ -95,6 +96,7 @@ export class ClientCore implements CallServices {
   readonly status: ConnectionStatus
   readonly options: CallOptionsCheck = new CallOptionsCheck()
   readonly features: Features<ClientCore> = new Features<ClientCore>(this)
+  readonly removals: CalledRemovals = new CalledRemovals()
   /** Set if the client has near caches. */
   readonly near: NearCaches | undefined
   readonly #credentials: Credentials
@@ -319,11 +321,14 @@ export class ClientCore implements CallServices {
       idleChecks = this.pending.isIdle && this.ownWaits.isIdle ? idleChecks + 1 : 0
     }
     processHold?.release()
-    return this.close()
+    return this.close(untilMs - clock.monotonicMs())
   }
 
-  close(): Promise<void> {
-    this.#closePromise ??= this.features.close(() => this.#shutDown())
+  /** @param waitMs how long to wait for the removals and releases of locks that were already called */
+  close(waitMs: number = this.settings.timeoutMs): Promise<void> {
+    const closeFeatures = (): Promise<void> => this.features.close(() => this.#shutDown())
+    this.#closePromise ??=
+      this.removals.whenEnded(this.order, this.scheduler, waitMs)?.then(closeFeatures) ?? closeFeatures()
     this.status.setState('closed')
     return this.#closePromise
   }

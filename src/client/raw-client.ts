@@ -11,5 +11,6 @@ export class RawClientCore extends ClientCore {
   constructor(ports: ClientPorts, settings: ClientSettings) {
     super(ports, settings, async () => {}, undefined)
     this.options.suspectsSeconds = false
+    this.removals.repeatsFailures = false
   }
 }

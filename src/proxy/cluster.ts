@@ -46,6 +46,7 @@ export function clusterPorts(
       (form) => new ProxyCodec(form, hashes),
     )
     client.core.options.suspectsSeconds = false
+    client.core.removals.repeatsFailures = false
     return client
   }
   // Validate the options now, so that invalid options fail at startup even if the proxy connects lazily.

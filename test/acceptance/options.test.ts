@@ -469,7 +469,6 @@ describe('coverage of the unknown-option tests', () => {
 
 it.each<[string, () => unknown]>([
   ['compression.enabled must be true or false', () => connectWith({ compression: { enabled: 'no' } })],
-  ['close needs drain: true', () => near.close({ timeout: '1s' })],
   ['leave out the option region', () => reach(direct({ us: { nodes, region: 'rows' } }))],
   ['extend must be an object', () => cache.withLock('k', (lock) => lock.extend('30s' as never))],
   ['has no option "version"', () => cache.delete('k', { when: { version, valueVersion: version } })],

@@ -117,7 +117,10 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
   }
 
   override reject(slot: number, error: CacheError): void {
-    this.#settle(this.#item(slot), error)
+    const item = this.#item(slot)
+    if (item.outcome === undefined && !this.isReadingLateResult)
+      item.mutation.onFailure?.(item.key, error, item.pending)
+    this.#settle(item, error)
   }
 
   override isSettled(slot: number): boolean {

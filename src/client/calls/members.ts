@@ -76,6 +76,13 @@ export class Members<T, R> implements ReservedList {
     return this.#earlyResults.values()
   }
 
+  /** The members that are known in advance and have not been sent. */
+  get unsent(): T[] {
+    return this.#knownMembers.filter(
+      (_, position) => position >= this.takenCount && !this.#earlyResults.has(position),
+    )
+  }
+
   /** Whether the members that are not submitted yet may store entries. */
   get mayStore(): boolean {
     return this.#handling.undroppableTags !== undefined && this.#failure === undefined

@@ -27,6 +27,7 @@ import { Status } from '../../wire/results.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
 import { clusterOf } from '../operations/version-origin.ts'
 import { durabilityCode, type SetOptions, type WriteOptions } from '../options/client-options.ts'
+import type { PendingOperation } from '../order/pending-operation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import type { CallServices } from './call.ts'
 import type { OperationId } from './operation-ids.ts'
@@ -73,6 +74,11 @@ export class Mutation {
   copy: PooledCopy | undefined
   /** Whether the value in `copy` is small enough to be written into a frame. */
   isInline = false
+  /**
+   * Runs when the write has failed for good, before it leaves the call order. Only a delete that the client may repeat
+   * has this field.
+   */
+  declare onFailure?: (key: string, error: CacheError, write: PendingOperation | undefined) => void
 
   constructor(opcode: Opcode, options: WriteOptions | undefined, defaults: WriteDefaults) {
     this.opcode = opcode

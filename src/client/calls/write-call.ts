@@ -176,6 +176,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   override reject(slot: number, error: CacheError): void {
+    if (!this.settled) this.#mutation.onFailure?.(this.#key, error, this.pending)
     this.#finishOperationId()
     this.#releaseValueBuffer()
     super.reject(slot, error)

@@ -11,6 +11,7 @@ import { shown } from '../../kernel/option-checks.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Mismatch } from '../codecs/value-format.ts'
 import type { Invalidation } from '../near-caches/near-caches.ts'
+import type { LostRemoval } from '../removals/removal.ts'
 
 /**
  * `connecting`: no node has answered yet. `degraded`: some nodes do not answer, others do. `disconnected`: no node
@@ -62,6 +63,7 @@ export interface EventDetails {
   readonly notStored: NotStored
   readonly mismatch: Mismatch
   readonly storeError: StoreError
+  readonly removalLost: LostRemoval
   readonly tokenError: unknown
   readonly invalidation: Invalidation
 }
@@ -77,6 +79,7 @@ const EVENTS: readonly string[] = [
   'invalidation',
   'mismatch',
   'storeError',
+  'removalLost',
   'newCluster',
 ] satisfies (keyof EventDetails)[]
 /** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
@@ -84,12 +87,23 @@ const LISTENER_WARNING_THRESHOLD = 10
 /** The most causes that one client warns of. */
 const WARNINGS_MAX = 256
 
+const LOST_REMOVAL_REASONS: Readonly<Record<LostRemoval['reason'], string>> = {
+  limit: 'too many removals have failed',
+  refused: 'the cluster has refused the repeat',
+  closed: 'the client was closed',
+}
+
 interface Registration {
   readonly listener: (detail: unknown) => void
   removed: boolean
 }
 
-const EVENTS_AFTER_CLOSE: ReadonlySet<string> = new Set(['storeError', 'notStored', 'loaderError'])
+const EVENTS_AFTER_CLOSE: ReadonlySet<string> = new Set([
+  'storeError',
+  'notStored',
+  'loaderError',
+  'removalLost',
+])
 
 export class ConnectionStatus {
   readonly #listeners = new Map<string, Set<Registration>>()
@@ -186,6 +200,18 @@ export class ConnectionStatus {
       detail,
       error,
       (reason) => `writes of the region ${region} were not flushed (${reason})`,
+    )
+  }
+
+  reportLostRemoval(detail: LostRemoval): void {
+    const { region, reason } = detail
+    this.#emitFailure(
+      'removalLost',
+      detail,
+      LOST_REMOVAL_REASONS[reason],
+      (text) =>
+        `a removal that failed in an outage is not repeated (${text}), so the region ${region} may keep old values until they expire or you clear it`,
+      `removalLost ${reason} ${region}`,
     )
   }
 

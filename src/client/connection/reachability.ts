@@ -129,6 +129,10 @@ export class Reachability {
     this.#options.onWatch()
   }
 
+  get isAway(): boolean {
+    return this.#awaySinceMs !== undefined
+  }
+
   get isWatching(): boolean {
     return this.#timer !== undefined
   }

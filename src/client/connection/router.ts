@@ -11,7 +11,7 @@ import type { Timer } from '../../kernel/scheduler.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { needsPrimary, ReadCode } from '../../wire/operations.ts'
 import { finalError } from '../calls/final-error.ts'
-import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
+import { type Call, type FailureStage, type Link, overloadedError, reserve } from '../calls/pending.ts'
 import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '../calls/retry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import { explainTimeout } from '../order/busy-keys.ts'
@@ -45,6 +45,18 @@ export interface RouterListener {
   messages(from: NodeLink, r: ByteReader): void
 }
 
+/** Keeps calls from seeing the entries whose removal has failed and is still to be repeated (src/client/removals). */
+export interface RemovalGate {
+  /** Answers a new read as a miss, if the client owes the delete of its key. Returns whether it did. */
+  answerAsMissing(call: Call, slot: number): boolean
+  /** Whether the operation has to wait for a repeat. */
+  holds(call: OrderedCall, slot: number, partition: number): boolean
+  /** Whether an owed removal may concern the key, and is later than the call with this number. */
+  hasRemovalAfter(region: RegionHandle, key: string, number: number): boolean
+}
+
+/** An operation that waits for the repeat of a removal is routed again at least this often. */
+const REPEAT_POLL_MS = 50
 /** A former primary may still owe messages and the answers to them. It is given up when it is this late. */
 const GRACE_MS = 1000
 const OWN_STALL_MS = 100
@@ -52,6 +64,8 @@ const OWN_STALL_MS = 100
 export class Router {
   /** Set once the client has published or subscribed. */
   listener: RouterListener | undefined
+  /** Set while the client owes removals. */
+  removalGate: RemovalGate | undefined
   readonly order: CallOrder
   readonly #options: RouterOptions
   readonly #view: ClusterView
@@ -106,6 +120,15 @@ export class Router {
     return this.#view.hasTopology
   }
 
+  get isClosed(): boolean {
+    return this.#view.isClosed
+  }
+
+  /** Whether no node has served for so long that calls fail at once. */
+  get isClusterAway(): boolean {
+    return this.#reachability.isAway
+  }
+
   /** Why no node serves this client. */
   get outageError(): CacheError {
     return this.#reachability.error
@@ -146,6 +169,7 @@ export class Router {
   submit(call: Call, slot: number): void {
     const { near } = this.#options
     if (near !== undefined && call.isWrite) call.forget?.(near, slot, undefined)
+    if (this.removalGate?.answerAsMissing(call, slot) === true) return
     if (this.#reachability.needsAdmission) {
       const refusal = this.#reachability.admit(call.deadlineMs)
       if (refusal !== undefined) {
@@ -164,7 +188,12 @@ export class Router {
     const { direct } = this.#options
     if (direct === undefined || this.#reachability.needsAdmission || this.order.writeReservationCount > 0)
       return undefined
-    return direct.get(region, key, readKind, this.#target)
+    return this.removalGate === undefined ? direct.get(region, key, readKind, this.#target) : undefined
+  }
+
+  /** Routes the operations again that wait for another primary or for the repeat of a removal. */
+  retryWaiting(): void {
+    this.#retries.topologyChanged()
   }
 
   #send(call: QueuedCall, slot: number, isNew: boolean): void {
@@ -180,6 +209,7 @@ export class Router {
       if (
         isNew &&
         order.writeReservationCount === 0 &&
+        this.removalGate === undefined &&
         this.#options.direct?.tryAnswer(call, slot, target) === true
       )
         return
@@ -194,11 +224,13 @@ export class Router {
       const pending = call.pendingOf?.(slot)
       // A link that is down throws at once, which is better than holding the operation behind earlier calls.
       if (
-        pending === undefined ||
-        link.isDown ||
-        order.admitOrHold(pending, readKind, link, target.partitionEpoch)
+        pending !== undefined &&
+        !link.isDown &&
+        !order.admitOrHold(pending, readKind, link, target.partitionEpoch)
       )
-        link.submit(call, slot, target)
+        return
+      if (this.removalGate?.holds(call, slot, target.partition) === true) this.#awaitRepeat(call, slot, link)
+      else link.submit(call, slot, target)
     } catch (error) {
       const reason = toCacheError(error)
       // Before the first contact no region is known.
@@ -209,6 +241,20 @@ export class Router {
         this.#rejectUnsent(call, slot, reason)
       else this.failed(call, slot, lacksTopology ? this.#reachability.error : reason, 'unsent')
     }
+  }
+
+  /** Lets an operation wait for the repeat of a removal. @throws CacheError if it cannot wait */
+  #awaitRepeat(call: Call, slot: number, link: Link): void {
+    const { budget } = this.#options.ports
+    const nowMs = this.#options.clock.nowMs()
+    const text =
+      'the call has to follow a removal that failed in an outage, and this client has not been able to repeat that removal yet: try again, or run `ringcache status`'
+    const error = new CacheError('UNAVAILABLE', text, { node: link.name })
+    if (link.isDown || nowMs >= call.deadlineMs) throw error
+    // The last place in the budget is left to the repeat.
+    if (budget.count + 1 >= budget.max && budget.count > 0) throw overloadedError(budget)
+    reserve(budget)
+    this.#retries.add(call, slot, nowMs, Math.min(REPEAT_POLL_MS, Math.ceil(call.deadlineMs - nowMs)), error)
   }
 
   /**

@@ -70,6 +70,12 @@ interface JoinableLoad {
   readonly untilMs: number
 }
 
+/** A load that runs without the cluster. */
+interface OfflineLoad extends JoinableLoad {
+  /** The load's place in the call order. It may have read its row before a removal with a higher number. */
+  readonly callNumber: number
+}
+
 /** A load of this process that has the lease. */
 interface LeasedLoad extends JoinableLoad {
   /** The sequence number of the FETCH that was granted the lease. */
@@ -98,7 +104,7 @@ export class GetOrSet {
   /** Holds each key's latest leased load for as long as a call may wait for that load. */
   readonly #busyKeys = new BusyKeys<LeasedLoad>()
   /** The loads that run without a lease, because the cluster is unreachable. */
-  readonly #offlineLoads = new KeyMap<JoinableLoad>()
+  readonly #offlineLoads = new KeyMap<OfflineLoad>()
   /** Until when the stale entry is used after a failed load. */
   readonly #backoffUntilMs = new KeyMap<number>()
   /** Until when the lease to refresh an entry is not asked for again. */
@@ -487,7 +493,10 @@ export class GetOrSet {
       return this.#serveStale(call, stale)
     for (;;) {
       const running = this.#offlineLoads.get(region, key)
-      const isJoined = running !== undefined && this.#clock.monotonicMs() < running.untilMs
+      const isJoined =
+        running !== undefined &&
+        this.#clock.monotonicMs() < running.untilMs &&
+        this.#core.router.removalGate?.hasRemovalAfter(region, key, running.callNumber) !== true
       if (isJoined) this.#refuseDeadlock(call)
       const { end, untilMs } = isJoined ? running : this.#startOffline(call, cause)
       if (stale !== undefined && !(await this.#awaitOutcome(end, Math.min(callDeadlineMs, softDeadlineMs)))) {
@@ -533,10 +542,9 @@ export class GetOrSet {
 
   #startOffline(call: LoadCall, error: CacheError): JoinableLoad {
     const { region, key } = call
-    const own = this.#toJoinableLoad(
-      call,
-      new LoadRun(this.#core, { ...call, previous: undefined, token: 0 }),
-    )
+    const callNumber = this.#core.order.callNumber()
+    const run = new LoadRun(this.#core, { ...call, previous: undefined, token: 0 })
+    const own = { ...this.#toJoinableLoad(call, run), callNumber }
     this.#offlineLoads.set(region, key, own)
     void own.end.then(({ value }) => {
       this.#offlineLoads.delete(region, key, own)

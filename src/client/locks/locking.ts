@@ -170,7 +170,10 @@ export class Locking {
         ),
       release: async (lock, options) => {
         this.#heldLocks.delete(lock)
-        await this.#unlock('release', address, attempt, token, this.#core.timeoutMs(options), options?.signal)
+        const timeoutMs = this.#core.timeoutMs(options)
+        await this.#core.removals.track(
+          this.#unlock('release', address, attempt, token, timeoutMs, options?.signal),
+        )
       },
     }
     const lock = new HeldLock(services, address.key, attempt, token, ttlMs, ttlStart)

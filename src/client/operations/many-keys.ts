@@ -13,9 +13,13 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { checkKey } from '../calls/target.ts'
 import { mayUseNearCache, stalenessOf } from '../near-caches/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
+import { repeatAfter, repeatIfFailed } from '../removals/failed-removals.ts'
 import { Scan } from '../searches/scan.ts'
 import { allAnswers } from '../searches/search.ts'
 import { DeleteMutation, StorelessDeleteMutation } from './delete.ts'
+
+/** Receives the keys of an array or a set that a failed call has not sent. */
+type OnUnsent = (keys: readonly string[], error: unknown) => void
 
 export function getMany(
   calls: RegionCalls,
@@ -49,7 +53,7 @@ async function getInPortions(
       callsInFlight.delete(call)
     }
   }
-  await sendKeys(calls, 'mget', keys, options, read, values)
+  await sendKeys(calls, 'mget', keys, options, read, { results: values })
   return values
 }
 
@@ -60,8 +64,15 @@ export function deleteMany(
   options: WriteOptions | undefined,
 ): Promise<number> {
   const createMutation = (): DeleteMutation =>
-    new StorelessDeleteMutation(calls.region, options, calls.defaults)
-  return removeEach(calls, keys, options, keys instanceof Scan, createMutation)
+    repeatIfFailed(calls, new StorelessDeleteMutation(calls.region, options, calls.defaults), options)
+  const onUnsent: OnUnsent = (unsent, error) =>
+    repeatAfter(
+      error,
+      calls,
+      unsent.values().map((name) => ({ kind: 'key', name, staleMs: 0 }) as const),
+      options,
+    )
+  return removeEach(calls, keys, options, keys instanceof Scan, createMutation, onUnsent)
 }
 
 /** Like `deleteMany`, but also drops cached copies of rows. `keys` is an array, or comes straight from a scan. */
@@ -83,6 +94,7 @@ async function removeEach(
   options: WriteOptions | undefined,
   isScan: boolean,
   createMutation: () => DeleteMutation,
+  onUnsent?: OnUnsent,
 ): Promise<number> {
   let deletedCount = 0
   const send = async (portion: readonly string[]): Promise<KeyResults<never>> => {
@@ -100,7 +112,7 @@ async function removeEach(
   }
   try {
     if (!isScan && isAsyncList(keys)) await sendEachKey(calls, keys, options, send)
-    else await sendKeys(calls, 'mdelete', keys, options, send)
+    else await sendKeys(calls, 'mdelete', keys, options, send, { onUnsent })
     return deletedCount
   } catch (error) {
     throw errorOfCall(toCacheError(error), { operation: 'mdelete', done: deletedCount })
@@ -159,7 +171,7 @@ function sendKeys<T>(
   list: Iterable<string> | AsyncIterable<string>,
   options: CallOptions | undefined,
   send: (keys: readonly string[]) => Promise<KeyResults<T>>,
-  results?: (T | undefined)[],
+  { results, onUnsent }: { readonly results?: (T | undefined)[]; readonly onUnsent?: OnUnsent | undefined },
 ): Promise<void> {
   const keys = new Members(calls, checkKeyList(list, method), {
     isWrite: method === 'mdelete',
@@ -207,6 +219,7 @@ function sendKeys<T>(
       if (pendingCheck !== undefined) await pendingCheck
       await sendInPortions(calls.portionLimits(options), sendNextPortion)
     } catch (error) {
+      onUnsent?.(keys.unsent, error)
       await keys.close()
       await Promise.allSettled(keys.early)
       throw error

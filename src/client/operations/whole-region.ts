@@ -2,15 +2,17 @@
 
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { Flag, Opcode } from '../../wire/operations.ts'
+import { Flag } from '../../wire/operations.ts'
 import { errorOfCall } from '../calls/call-error.ts'
-import type { CallDescription } from '../calls/described-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { durabilityFor, replicationOf } from '../calls/replication.ts'
+import { replicationOf } from '../calls/replication.ts'
 import { RegionHandle } from '../calls/target.ts'
 import { durabilityCode, type WriteOptions } from '../options/client-options.ts'
+import { removeOrRepeat } from '../removals/failed-removals.ts'
+import type { Removal } from '../removals/removal.ts'
 import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
 import { allAnswers, partitionsWithKeys } from '../searches/search.ts'
+import { describeClear } from './clear-request.ts'
 
 /**
  * How a call paces itself through the partitions of a region. After each step it pauses for as long as the step took,
@@ -36,6 +38,7 @@ const CLEAR_PACING: Pacing = {
 /** A clear at other sites can take large steps, because each local partition only logs a small record. */
 const OTHER_SITES_PACING: Pacing = { ...CLEAR_PACING, partitions: 128, groupsByReplicas: true }
 const STEP_PARTITIONS_MAX = 128
+const CLEAR: Removal = { kind: 'clear', name: '', staleMs: 0 }
 
 /** Clears the region and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
 export async function clearRegion(calls: RegionCalls, options: WriteOptions | undefined): Promise<number> {
@@ -45,27 +48,24 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     const replication = replicationOf(options)
-    const removedAfterwards = await invalidateAfterWrites(
-      calls,
-      { prefix: region.prefix },
-      options,
-      async () => {
-        core.near?.onBulkWrite(region)
-        const allPartitions = region.partitions(core.router.topology)
-        // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
-        // calls. Also skip it with the option `replication`, which a search cannot enforce.
-        const partitions =
-          allPartitions.length <= CLEAR_PACING.partitions || replication > 0
-            ? allPartitions
-            : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
-        const clear = describeClear(region, durability, replication)
-        await forEachPartitionPaced(calls, partitions, CLEAR_PACING, async (partition) => {
-          const count = await calls.request({ ...clear, at: partition }, options)
-          removedCount += count
-        })
-        core.near?.onBulkWrite(region)
-        return undefined
-      },
+    const clearPartitions = async (): Promise<undefined> => {
+      core.near?.onBulkWrite(region)
+      const allPartitions = region.partitions(core.router.topology)
+      // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
+      // calls. Also skip it with the option `replication`, which a search cannot enforce.
+      const partitions =
+        allPartitions.length <= CLEAR_PACING.partitions || replication > 0
+          ? allPartitions
+          : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
+      const clear = describeClear(region, durability, replication)
+      await forEachPartitionPaced(calls, partitions, CLEAR_PACING, async (partition) => {
+        const count = await calls.request({ ...clear, at: partition }, options)
+        removedCount += count
+      })
+      core.near?.onBulkWrite(region)
+    }
+    const removedAfterwards = await removeOrRepeat(calls, 'clear', [CLEAR], options, () =>
+      invalidateAfterWrites(calls, { prefix: region.prefix }, options, clearPartitions),
     )
     return removedCount + removedAfterwards
   } catch (error) {
@@ -88,25 +88,6 @@ export function clearAtOtherSites(
   return forEachPartitionPaced(calls, partitions, OTHER_SITES_PACING, async (partition) => {
     await calls.request({ ...clear, at: partition }, options)
   })
-}
-
-/** CLEAR deletes the entries under the region's prefix from one partition, and returns their number. */
-function describeClear(
-  region: RegionHandle,
-  durability: number,
-  replication: number,
-  flags = 0,
-): Omit<CallDescription<number>, 'at'> {
-  return {
-    operation: 'clear',
-    opcode: Opcode.clear,
-    isWrite: true,
-    hasOperationId: true,
-    region,
-    flags: (target) => (durabilityFor(replication, durability, target) << 2) | flags,
-    write: (w) => w.blob(region.prefixBytes),
-    read: (r) => r.varint(),
-  }
 }
 
 /**

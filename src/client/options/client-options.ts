@@ -36,7 +36,7 @@ const TIMEOUT_MAX_MS = 30_000
 export interface CloseOptions {
   /** Whether `close` first waits for the calls that are in flight. Default false. */
   readonly drain?: boolean
-  /** How long `drain` waits at most. Default 10 s. */
+  /** How long `close` waits at most. Default: the client's `timeout`, or 10 s with `drain`. */
   readonly timeout?: Duration
 }
 

@@ -295,8 +295,6 @@ export const OPTIONS_BY_METHOD: Readonly<Record<Method, ReadonlySet<string>>> = 
 export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
   'keys',
   'stats',
-  'clear',
-  'invalidateTags',
   'reencrypt',
   'removeOldVersions',
   'subscribe',

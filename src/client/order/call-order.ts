@@ -308,6 +308,11 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     }
   }
 
+  /** Returns the writes of all regions that may still take effect. */
+  pendingWrites(): PendingWrite[] {
+    return [...this.#regions.values()].flatMap(({ writes }) => writes.all)
+  }
+
   /** Takes all held operations, in the order of their calls. They are still counted in the budget. */
   takeAll(): readonly PendingOperation[] {
     const held = this.#heldInOrder()

@@ -12,11 +12,14 @@ import { DeleteMutation } from '../operations/delete.ts'
 import { evictMany } from '../operations/many-keys.ts'
 import { clearAtOtherSites } from '../operations/whole-region.ts'
 import type { CallOptions } from '../options/client-options.ts'
+import { removeOrRepeat, repeatIfFailed } from '../removals/failed-removals.ts'
+import type { Removal } from '../removals/removal.ts'
 import { sendsToOtherSites } from '../sites/site-call.ts'
 import { invalidateTags } from '../tags/tag-invalidation.ts'
 import { invalidateAfterWrites } from './earlier-writes.ts'
 import { literalStart } from './literal-start.ts'
 import { encodePattern } from './scan.ts'
+import { allAnswers } from './search.ts'
 import { keysToDelete } from './thorough-scan.ts'
 
 /**
@@ -28,17 +31,21 @@ export type InvalidationStrategy = (...args: readonly never[]) => unknown
 /** Deletes the entry of `key`, and all entries whose keys begin with `key:`. */
 async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<void> {
   const name = requireNonEmpty(key, "the key: invalidate('cascade', 'user:1')")
-  await Promise.all([
-    sendWrite(calls, 'delete', name, new DeleteMutation(undefined, calls.defaults), undefined),
+  const deletion = repeatIfFailed(calls, new DeleteMutation(undefined, calls.defaults), undefined)
+  await allAnswers<unknown>([
+    sendWrite(calls, 'delete', name, deletion, undefined),
     byPattern(calls, [`${escapeGlob(name)}:*`]),
   ])
 }
 
 async function byPattern(calls: RegionCalls, [pattern]: readonly unknown[]): Promise<void> {
-  await deleteMatching(
-    calls,
-    requireNonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')"),
-    undefined,
+  const glob = requireNonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')")
+  const { prefix, isWhole } = literalStart(glob)
+  const removal: Removal = isWhole
+    ? { kind: 'key', name: prefix, staleMs: 0 }
+    : { kind: 'pattern', name: glob, staleMs: 0 }
+  await removeOrRepeat(calls, 'invalidate', [removal], undefined, () =>
+    deleteMatching(calls, glob, undefined),
   )
 }
 
@@ -105,7 +112,6 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
       throw invalidArgument(
         `invalidate('${strategy}', target) takes one target and no options: call it once for each target`,
       )
-    if (!calls.core.router.hasTopology) await calls.locate('invalidate', undefined)
     await builtIn(calls, args)
   })
 }

@@ -27,6 +27,7 @@ import { MsetResults } from '../operations/mset-results.ts'
 import type { CallOptions, DeleteOptions, SetOptions, WriteOptions } from '../options/client-options.ts'
 import type { RegionOptions } from '../options/region-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
+import { repeatIfFailed } from '../removals/failed-removals.ts'
 import type { Flusher } from './flusher.ts'
 import { type RegionStore, regionStores } from './region-stores.ts'
 import { isRow, membersOf, RowFormat } from './row-format.ts'
@@ -256,6 +257,7 @@ export class StoredRegion {
       const cacheDeletion = new DeleteMutation(options, defaults)
       cacheDeletion.setCondition(options?.when)
       cacheDeletion.setMode(options?.mode)
+      if (options?.when === undefined) repeatIfFailed(this.#calls, cacheDeletion, options)
       const key = this.canonicalKey(callerKey)
       const mutation = new StoreMutation(true, options, defaults)
       const outcome = await this.#write({

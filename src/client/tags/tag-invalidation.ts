@@ -3,7 +3,6 @@
  * list of tags is split over several requests.
  */
 
-import { ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
 import { checkTag, listOfTags } from '../calls/mutation.ts'
@@ -11,14 +10,14 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { forEachPartitionPaced, type Pacing } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
+import { removeOrRepeat } from '../removals/failed-removals.ts'
 import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
 import { search } from '../searches/search.ts'
 import { sendsToOtherSites } from '../sites/site-call.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
 import { InvalidationStamps } from './given-stamps.ts'
+import { describeInvalidations, encodeInvalidation, portionsOf } from './invalidation-requests.ts'
 
-/** A request with more bytes of tags would not fit into one frame. */
-const TAG_BYTES_PER_REQUEST = 32 * 1024
 /**
  * Paces the fallback that sends INVALIDATE to each partition. Each request logs a small record, and more requests at
  * once would keep a node so busy that other calls wait.
@@ -36,12 +35,24 @@ export async function invalidateTags(
   tags: string | readonly string[],
   options: InvalidateTagsOptions | undefined,
 ): Promise<void> {
-  const { core, region } = calls
   const uniqueTags = new Set(listOfTags(tags))
-  const list = [...uniqueTags]
-  if (list.length === 0) return
-  for (const tag of list) checkTag(tag)
+  if (uniqueTags.size === 0) return
+  for (const tag of uniqueTags) checkTag(tag)
   const staleMs = staleMsOf(options)
+  const removals = uniqueTags.values().map((name) => ({ kind: 'tag', name, staleMs }) as const)
+  await removeOrRepeat(calls, 'invalidateTags', removals, options, () =>
+    invalidateChecked(calls, uniqueTags, staleMs, options),
+  )
+}
+
+async function invalidateChecked(
+  calls: RegionCalls,
+  uniqueTags: ReadonlySet<string>,
+  staleMs: number,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const { core, region } = calls
+  const list = [...uniqueTags]
   // A batch is sent at the end of the turn, behind later writes. With few partitions, it saves too little to justify
   // that.
   const shouldSendNow =
@@ -143,43 +154,12 @@ async function sendToEachPartition(
   staleMs: number,
   options: CallOptions | undefined,
 ): Promise<void> {
-  for (const portion of portionsOf(tags, TAGS_MAX)) {
-    const fields = encodeInvalidation(portion, staleMs)
+  for (const request of describeInvalidations(calls.region, tags, staleMs)) {
     const partitions = calls.region.partitions(calls.core.router.topology)
-    await forEachPartitionPaced(calls, partitions, FALLBACK_PACING, (partition) =>
-      calls.request(
-        {
-          operation: 'invalidateTags',
-          opcode: Opcode.invalidate,
-          isWrite: true,
-          hasOperationId: true,
-          region: calls.region,
-          at: partition,
-          flags: Flag.tags,
-          write: (w) => w.raw(fields),
-          read: () => {},
-        },
-        options,
-      ),
+    await forEachPartitionPaced(calls, partitions, FALLBACK_PACING, (at) =>
+      calls.request({ ...request, at }, options),
     )
   }
-}
-
-function* portionsOf(tags: readonly string[], countMax: number): Generator<readonly string[]> {
-  for (let from = 0, to = 0; from < tags.length; from = to) {
-    for (let bytes = 0; to < tags.length && to - from < countMax && bytes < TAG_BYTES_PER_REQUEST; to++)
-      bytes += 2 + Buffer.byteLength(tags[to] as string)
-    yield tags.slice(from, to)
-  }
-}
-
-/** Encodes the fields with which INVALIDATE and INVALIDATE_TAGS end. */
-function encodeInvalidation(tags: readonly string[], staleMs: number): Uint8Array {
-  const w = new ByteWriter(64)
-  w.varint(staleMs)
-  w.varint(tags.length)
-  for (const tag of tags) w.text(tag)
-  return w.toBytes()
 }
 
 /** The longest time for which invalidated entries stay available as stale entries. With 0 they are removed at once. */

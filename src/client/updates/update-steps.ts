@@ -83,6 +83,7 @@ export class UpdateSteps {
     const place = this.#place
     if (place === undefined || place.overtakenBy !== undefined || place.matchingInvalidations !== undefined)
       return false
+    if (core.router.removalGate?.hasRemovalAfter(region, this.#key, place.number) === true) return false
     return this.passedReads.tryPass(place, this.#isDurable(options))
   }
 

@@ -13,6 +13,7 @@ import type { Version } from '../../../src/kernel/ids.ts'
 import { type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '../../../src/testing/history.ts'
 import { nowNs } from '../../harness/monotonic.ts'
+import { recordRepeats } from '../../support/workloads/repeated-deletes.ts'
 import { type HotKey, HotKeys } from './hot-keys.ts'
 import type { ReadMode, WorkloadSettings } from './messages.ts'
 
@@ -69,6 +70,9 @@ export class CheckedWorkload {
     const hasCoherent = parts.coherent !== undefined
     this.#hot = new HotKeys(settings.hotKeys, settings.periodMs, settings.startNs, hasCoherent)
     this.#nextProcess = parts.client * PROCESSES_PER_CLIENT
+    const violation = (what: string): void => void this.problems.push(what)
+    for (const one of [cache, parts.coherent])
+      if (one !== undefined) recordRepeats({ cache: one, recorder, process: this.#nextProcess++, violation })
   }
 
   start(): void {

@@ -256,7 +256,7 @@ describe('a call that follows a pending call on the same key', () => {
     ]
     controller.abort()
     expect(await all(...waiting)).toEqual(['TIMEOUT', 'ABORTED'])
-    const rest = keysOf(6).map(() => codeOf(cache.delete('k')))
+    const rest = keysOf(6).map(() => codeOf(cache.set('k', 1)))
     await all(cache.close())
     expect(await all(first, ...rest)).toEqual([...keysOf(6).map(() => 'CLOSED'), 'OVERLOADED'])
   })

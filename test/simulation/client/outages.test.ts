@@ -4,11 +4,10 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { openClient } from '../../../src/client/cache-client.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import type { TestCluster, TestClusterOptions } from '../../../src/testing/index.ts'
+import type { TestClusterOptions } from '../../../src/testing/index.ts'
 import { ClusterBench } from '../../support/clusters/cluster-bench.ts'
-import { cutOff, LOST_MAJORITY, OUTAGES, timed } from '../../support/workloads/outages.ts'
+import { cutOff, LOST_MAJORITY, OUTAGES, refuseRelays, timed } from '../../support/workloads/outages.ts'
 
 let bench: ClusterBench
 afterEach(() => bench.cluster.close())
@@ -206,11 +205,3 @@ describe('while the cluster has a majority', () => {
     expect(cache.status).toBe('connected')
   })
 })
-
-/** Makes all nodes answer that they accept no tunnels. */
-function refuseRelays(cluster: TestCluster): void {
-  for (const { core } of cluster.nodes)
-    core?.control.calls.serve({ name: 'reach', request: {}, reply: {} }, () =>
-      Promise.reject(new CacheError('UNSUPPORTED', 'an unknown call')),
-    )
-}

@@ -18,6 +18,7 @@ import type {
   OpenOperation,
 } from '../../../src/testing/history.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+import { recordRepeats } from '../../support/workloads/repeated-deletes.ts'
 import { AtomicPairs, PAIRS } from './atomic-pairs.ts'
 
 export interface ApplicationPorts {
@@ -99,6 +100,7 @@ export class Application {
 
   constructor(ports: ApplicationPorts) {
     this.#ports = ports
+    recordRepeats(ports)
     this.#pairs = new AtomicPairs({
       cache: ports.cache,
       random: ports.random,

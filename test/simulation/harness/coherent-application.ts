@@ -4,6 +4,7 @@
  */
 
 import { integerBetween, uniform } from '../../../src/kernel/random.ts'
+import { recordRepeats } from '../../support/workloads/repeated-deletes.ts'
 import { type RecordingPorts, recordCall } from './recorded-call.ts'
 
 const COHERENT_KEYS: readonly string[] = ['coherent-0', 'coherent-1']
@@ -14,6 +15,7 @@ export class CoherentApplication {
 
   constructor(ports: RecordingPorts) {
     this.#ports = ports
+    recordRepeats(ports)
   }
 
   async run(enough: () => boolean): Promise<void> {

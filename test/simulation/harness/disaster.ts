@@ -188,7 +188,8 @@ class Disaster {
     } catch (error) {
       if (!(error instanceof CacheError)) throw error
       if (error.code === 'INVALID_ARGUMENT') throw error
-      if (error.code !== 'OUTCOME_UNKNOWN') return
+      // The client repeats a failed delete, so it may take effect whatever its error says.
+      if (error.code !== 'OUTCOME_UNKNOWN' && !isDelete) return
     }
     const expiresAtMs = isDelete || ttl === 0 ? Number.POSITIVE_INFINITY : calledMs + ttl
     key.written.push({ value: isDelete ? undefined : value, expiresAtMs, version, calledMs, doneMs })

@@ -194,7 +194,8 @@ export class WatchingApplication {
         one.outcome = isChange ? 'done' : 'none'
       },
       ({ outcome }) => {
-        one.outcome = outcome === 'none' ? 'failed' : 'unknown'
+        // The client repeats a failed delete, so it may take effect whatever its error says.
+        one.outcome = outcome === 'none' && type === 'set' ? 'failed' : 'unknown'
       },
     )
   }

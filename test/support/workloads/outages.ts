@@ -3,6 +3,7 @@
  * remains, it is the first node.
  */
 
+import { CacheError } from '../../../src/kernel/errors.ts'
 import type { TestCluster } from '../../../src/testing/index.ts'
 
 export interface Outage {
@@ -78,4 +79,12 @@ export const OUTAGES: Readonly<Record<string, Outage>> = {
     },
     end: startMissing,
   },
+}
+
+/** Makes all nodes answer that they accept no tunnels. */
+export function refuseRelays(cluster: TestCluster): void {
+  for (const { core } of cluster.nodes)
+    core?.control.calls.serve({ name: 'reach', request: {}, reply: {} }, () =>
+      Promise.reject(new CacheError('UNSUPPORTED', 'an unknown call')),
+    )
 }

@@ -23,7 +23,7 @@ interface IssuedCall {
   readonly text: string
   readonly kind: Change | 'linearizable' | 'primary'
   /** Resolves to the call's `result`, or to the `outcome` of its error if the call failed. */
-  readonly end: Promise<{ readonly result?: unknown; readonly outcome?: string }>
+  readonly end: Promise<{ readonly result?: unknown; readonly outcome?: string; readonly code?: string }>
 }
 
 const DELETE: Change = { after: () => undefined, result: (held) => held !== undefined }
@@ -99,12 +99,14 @@ export class OverlappingCalls {
     if ((await removal?.end)?.outcome !== undefined || this.#chance(0.05)) this.#generation++
   }
 
-  #fits({ key, kind }: IssuedCall, { result, outcome }: Awaited<IssuedCall['end']>): boolean {
+  #fits({ key, kind }: IssuedCall, { result, outcome, code }: Awaited<IssuedCall['end']>): boolean {
     const models = this.#models.get(key) ?? { exact: new OrderModel(), loose: new OrderModel() }
     const { exact, loose } = models
     this.#models.set(key, models)
     if (outcome !== undefined) {
-      if (outcome !== 'none' && typeof kind !== 'string')
+      // The client repeats a failed delete before its next write of the key, unless the delete was aborted.
+      const isRepeated = kind === DELETE && code !== 'ABORTED'
+      if ((outcome !== 'none' || isRepeated) && typeof kind !== 'string')
         for (const one of [exact, loose]) one.mayHaveWritten(kind)
       return true
     }
