@@ -182,10 +182,12 @@ it('getOrSet does not fill the near cache in a region with linearizable reads', 
   expect(near.peek('k')).toBeUndefined()
 })
 
-it('an atomic group with the grace option does not make a concurrent call fail', async () => {
+it('an atomic group refuses the grace option, and a concurrent call succeeds', async () => {
   const options = { ttl: '1m', grace: '1h' } as const
-  await cluster.run(Promise.all([cache.atomic().set('{a}1', 1, options).execute(), cache.set('{a}2', 2)]))
-  expect(await cluster.run(cache.mget(['{a}1', '{a}2']))).toEqual([1, 2])
+  const group = Promise.try(() => cache.atomic().set('{a}1', 1, options).execute())
+  const [outcome] = await cluster.run(Promise.allSettled([group, cache.set('{a}2', 2)]))
+  expect(outcome).toMatchObject({ status: 'rejected', reason: { code: 'INVALID_ARGUMENT' } })
+  expect(await cluster.run(cache.mget(['{a}1', '{a}2']))).toEqual([undefined, 2])
 })
 
 const TIMEOUT_MS = 10_000

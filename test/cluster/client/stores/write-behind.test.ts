@@ -256,9 +256,8 @@ describe('write-behind', () => {
     })
     expect(await run(users.delete('a', { when: { version } }))).toBe(false)
     await run(copies.evict('a'))
-    expect(await run(users.set('a', 4, { when: first.ok ? first : expect.fail() }))).toMatchObject({
-      ok: true,
-    })
+    const when = { version: first.ok ? first.version : expect.fail() }
+    expect(await run(users.set('a', 4, { when }))).toMatchObject({ ok: true })
     for (const refused of [
       () => users.set('b', 1, { when: 'absent' }),
       () => users.set('b', undefined),
