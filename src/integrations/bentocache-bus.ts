@@ -16,6 +16,7 @@ import type { Subscription } from '../client/messages/subscription.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
+import { RunningReads } from './bentocache-reads.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 
 /** The maximum total length of the keys in one message, in characters. Earlier releases take only 64 KiB. */
@@ -27,8 +28,14 @@ const RETRY_MS = 1000
  */
 const SEEN_BYTES_MAX = 16 * 1024 * 1024
 
-/** The drivers that this process has created for a second layer. BentoCache does not tell a bus about its layers. */
-export const secondLayers = { count: 0 }
+/**
+ * The number of drivers that this process has created for a second layer, and their reads. BentoCache does not tell a
+ * bus about its layers.
+ */
+export const secondLayers: { count: number; readonly reads: RunningReads } = {
+  count: 0,
+  reads: new RunningReads(),
+}
 
 export interface RingcacheBusOptions {
   /** An open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in. */
@@ -65,6 +72,7 @@ export function ringcacheBus(options: RingcacheBusOptions): {
 export class RingcacheBus {
   readonly #source: CacheSource
   readonly #subscriptions = new Map<string, Subscription>()
+  readonly #layers = new Map<string, Layers>()
   /** The layers of each channel whose first subscription is still under way. */
   readonly #unsubscribed = new Map<string, Layers>()
   readonly #reconnected: (() => void)[] = []
@@ -99,11 +107,13 @@ export class RingcacheBus {
    */
   async publish(channel: string, payload: unknown): Promise<void> {
     this.#unsubscribed.get(channel)?.sawEarly(payload as Change)
+    const repeated = this.#layers.get(channel)?.repeatAfterReads(payload as Change)
     const cache = await this.#source.cache()
     const messages = splitChange(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
     await Promise.all(messages.map((message) => cache.publish(channel, message)))
     // The answer may empty the memory layer, which should not hit the caller's next write too.
     await this.#probe
+    await repeated
   }
 
   /**
@@ -112,6 +122,7 @@ export class RingcacheBus {
    */
   async subscribe(channel: string, handler: Handler): Promise<void> {
     const layers = new Layers(handler as (change: Change) => unknown)
+    this.#layers.set(channel, layers)
     this.#unsubscribed.set(channel, layers)
     for (let attempt = 0; !this.#closed; attempt++) {
       try {
@@ -149,6 +160,7 @@ export class RingcacheBus {
   async unsubscribe(channel: string): Promise<void> {
     const subscription = this.#subscriptions.get(channel)
     this.#subscriptions.delete(channel)
+    this.#layers.delete(channel)
     await subscription?.close()
   }
 
@@ -209,6 +221,13 @@ class Layers {
   apply(change: Change): void {
     this.saw(change)
     this.#handler(copyOf(change))
+    void this.repeatAfterReads(change)
+  }
+
+  /** Applies a change again after the running reads of its keys, which may copy an older value into the layer. */
+  repeatAfterReads(change: Change): Promise<unknown> | undefined {
+    const end = secondLayers.reads.endOf(change.type === 'clear' ? undefined : change.keys)
+    return end?.then(() => this.#handler(copyOf(change)))
   }
 
   saw({ namespace }: Change): void {
@@ -234,7 +253,9 @@ class Layers {
   }
 
   #empty(namespace: string | undefined): void {
-    this.#handler({ type: 'clear', keys: [], ...(namespace === undefined ? {} : { namespace }) })
+    const change = { type: 'clear', keys: [], ...(namespace === undefined ? {} : { namespace }) }
+    this.#handler(copyOf(change))
+    void this.repeatAfterReads(change)
   }
 }
 

@@ -7,6 +7,7 @@
  * ```
  */
 
+import type { Cache } from '../client/cache.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { checkType, refuseUnknown } from '../kernel/option-checks.ts'
 import { secondLayers } from './bentocache-bus.ts'
@@ -67,7 +68,7 @@ export class RingcacheDriver {
 
   async get(key: string): Promise<string | undefined> {
     const cache = await this.#source.cache()
-    return (await cache.get(this.#key(key))) as string | undefined
+    return (await secondLayers.reads.addRead(key, cache.get(this.#key(key)))) as string | undefined
   }
 
   /** Returns the value and deletes it. If several calls run concurrently, only one call gets the value. */
@@ -89,36 +90,43 @@ export class RingcacheDriver {
    * @param ttl the time to live in milliseconds. If it is omitted or 0, the entry does not expire.
    */
   async set(key: string, value: string, ttl?: number): Promise<boolean> {
-    const cache = await this.#source.cache()
     const life = timeToLive(ttl)
-    if (life === 'passed') await cache.delete(this.#key(key))
+    if (life === 'passed') await this.delete(key)
     // BentoCache has parsed a duration, so a small number must not get the warning that it may mean seconds.
     else
-      await cache.set(this.#key(key), value, {
-        ttl: life === 'never' || life > 1e6 ? life : `${Math.ceil(life)}ms`,
-        ...ownerMark(cache, 'bentocache', this.#rootPrefix),
-      })
+      await this.#write([key], (cache) =>
+        cache.set(this.#key(key), value, {
+          ttl: life === 'never' || life > 1e6 ? life : `${Math.ceil(life)}ms`,
+          ...ownerMark(cache, 'bentocache', this.#rootPrefix),
+        }),
+      )
     return true
   }
 
   async clear(): Promise<void> {
-    await clearOwn(await this.#source.cache(), 'bentocache', this.#prefix === '' ? '' : `${this.#prefix}:`)
+    await this.#write(undefined, (cache) =>
+      clearOwn(cache, 'bentocache', this.#prefix === '' ? '' : `${this.#prefix}:`),
+    )
   }
 
-  async delete(key: string): Promise<boolean> {
-    const cache = await this.#source.cache()
-    return cache.delete(this.#key(key))
+  delete(key: string): Promise<boolean> {
+    return this.#write([key], (cache) => cache.delete(this.#key(key)))
   }
 
   async deleteMany(keys: readonly string[]): Promise<boolean> {
-    const cache = await this.#source.cache()
-    await cache.mdelete(keyList(keys).map((key) => this.#key(key)))
+    const list = keyList(keys)
+    await this.#write(list, (cache) => cache.mdelete(list.map((key) => this.#key(key))))
     return true
   }
 
   /** Closes the cache if the driver opened it. */
   async disconnect(): Promise<void> {
     await this.#source.close()
+  }
+
+  /** @param keys undefined for a write of all keys */
+  async #write<T>(keys: readonly string[] | undefined, write: (cache: Cache) => Promise<T>): Promise<T> {
+    return secondLayers.reads.addWrite(keys, write(await this.#source.cache()))
   }
 
   #key(key: string): string {

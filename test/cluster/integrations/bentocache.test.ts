@@ -1,6 +1,7 @@
+import { setImmediate } from 'node:timers/promises'
 import { BentoCache, bentostore } from 'bentocache'
 import { memoryDriver } from 'bentocache/drivers/memory'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import {
@@ -132,6 +133,38 @@ describe('ringcacheBus', () => {
     await expect.poll(() => one.get({ key: many[2999] as string })).toBeUndefined()
     await Promise.all([one.disconnect(), other.disconnect()])
     expect(await cache.publish(CHANNEL, {})).toBe(0)
+  })
+
+  it('keeps no old copy in the memory layer of a process whose read overlaps a change', async () => {
+    const [reader, other] = await twoProcesses()
+    const changes = {
+      set: (bento: typeof reader) => bento.set({ key: 'k', value: 'new' }),
+      delete: (bento: typeof reader) => bento.delete({ key: 'k' }),
+      deleteMany: (bento: typeof reader) => bento.deleteMany({ keys: ['k'] }),
+      clear: (bento: typeof reader) => bento.clear(),
+    }
+    const nextMessage = () => new Promise((resolve) => reader.once('bus:message:received', resolve))
+    for (const writer of [other, reader])
+      for (const [name, change] of Object.entries(changes)) {
+        await Promise.all([nextMessage(), other.set({ key: 'k', value: 'old' })])
+        const [asked, answered] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+        const { get } = Object.getPrototypeOf(cache) as Cache
+        vi.spyOn(cache, 'get').mockImplementationOnce(async (key) => {
+          const value = await get.call(cache, key)
+          asked.resolve()
+          await answered.promise
+          return value
+        })
+        const read = reader.get({ key: 'k' })
+        await asked.promise
+        const noticed = writer === other ? nextMessage() : setImmediate()
+        const changed = change(writer)
+        await noticed
+        answered.resolve()
+        await Promise.all([read, changed])
+        await expect.poll(() => reader.get({ key: 'k' }), { message: name }).not.toBe('old')
+      }
+    await Promise.all([reader.disconnect(), other.disconnect()])
   })
 
   it('tells BentoCache to clear its in-memory layer when bus messages may have been missed', async () => {
