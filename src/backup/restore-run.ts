@@ -8,6 +8,7 @@
  * - `absent` (the default) restores only missing keys. `newer` also replaces entries that were written before the
  *   backup's entries, judged by the primaries' timestamps. `overwrite` restores every entry. The key's primary checks
  *   and writes atomically.
+ * - Only `overwrite` may restore into a region that sends its changes to other sites.
  * - An interrupted restore can be repeated. Existing entries are kept (`absent`, `newer`) or written again.
  */
 
@@ -18,7 +19,7 @@ import { ownTtlMs } from '../replication/log/own-ttl.ts'
 import type { StoredEntry } from '../snapshot/entry-record.ts'
 import type { EntrySink } from '../snapshot/partition-reader.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
-import { isLinked, isSender } from '../topology/sites.ts'
+import { isLinked, isSender, refuseOldEntries } from '../topology/sites.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import { readRoleList, readTagList } from '../wire/results.ts'
 import { lossOf } from './backup-manifest.ts'
@@ -211,7 +212,7 @@ export class RestoreRun {
   }
 
   async #prepareRegions(): Promise<void> {
-    const { regions: wanted, dryRun } = this.#spec
+    const { regions: wanted, dryRun, mode } = this.#spec
     const { regions } = this.#reader.manifest
     const unknown = wanted.find((name) => !regions.some((region) => region.name === name))
     if (unknown !== undefined)
@@ -219,9 +220,12 @@ export class RestoreRun {
         'UNKNOWN_REGION',
         `the backup has no region ${unknown}; it has ${regions.map(({ name }) => name).join(', ')}`,
       )
+    const isWanted = (name: string): boolean => wanted.length === 0 || wanted.includes(name)
+    for (const { name, sites } of mode === 'overwrite' ? [] : this.#target.regions())
+      if (isWanted(name) && regions.some((region) => region.name === name)) refuseOldEntries(name, sites)
     for (const region of regions) {
       const { name, regionId } = region
-      const tally = { name, wanted: wanted.length === 0 || wanted.includes(name), written: 0, kept: 0 }
+      const tally = { name, wanted: isWanted(name), written: 0, kept: 0 }
       const there = this.#target.regions().find((one) => one.name === name)
       this.#regions.set(regionId, { ...tally, created: there === undefined && tally.wanted })
       if (!tally.wanted) continue

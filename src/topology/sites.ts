@@ -4,6 +4,7 @@
  * the copies consistent.
  */
 
+import { invalidArgument } from '../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { checked, choice, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 import type { SitesMessage } from '../wire/services/admin.ts'
@@ -68,6 +69,18 @@ export function isLinked(sites: RegionSites | undefined): sites is RegionSites {
 /** Returns whether `site` sends its changes to the other sites. */
 export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string): boolean {
   return source === '' || source === site
+}
+
+/**
+ * Refuses to restore or import the missing keys of a region that sends its changes. The old values would arrive in the
+ * other sites as new writes, and replace entries that only those sites have.
+ * @throws CacheError INVALID_ARGUMENT
+ */
+export function refuseOldEntries(region: string, sites: SitesMessage | null | undefined): void {
+  if (!sites || sites.members.length < 2 || !isSender(sites, sites.site)) return
+  throw invalidArgument(
+    `the region ${region} sends its changes to other sites, where these entries could replace newer ones: fill it with \`ringcache site warm\`, choose other regions with --region, or replace the entries in all sites with --overwrite`,
+  )
 }
 
 /**

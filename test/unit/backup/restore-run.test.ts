@@ -116,6 +116,29 @@ describe('a restore', () => {
     expect(target.written.some(({ entry }) => entry.value.length > 65_536)).toBe(true)
   })
 
+  it.for([
+    ['absent', '', true],
+    ['newer', 'eu', true],
+    ['absent', 'us', false],
+    ['overwrite', '', false],
+  ] as const)(
+    'in the mode %s with the source site "%s" is refused: %s',
+    async ([mode, source, isRefused]) => {
+      const world = await backedUp(2)
+      const sites = { site: 'eu', source, members: [{ name: 'eu' }, { name: 'us' }] } as never
+      const [, second] = world.snapshots.source.regions()
+      const target = new RecordingTarget([{ ...(second as RegionRecord), sites }])
+      const code = await restore(world, target, { mode }).then(
+        () => 'done',
+        (error) => error.code,
+      )
+      expect([code, target.created.length + target.written.length === 0]).toEqual([
+        isRefused ? 'INVALID_ARGUMENT' : 'done',
+        isRefused,
+      ])
+    },
+  )
+
   it('fails if a partition loses its data during the restore', async () => {
     const world = await backedUp(2)
     const target = new RecordingTarget([...world.snapshots.source.regions()])

@@ -7,6 +7,7 @@ import type { LargeIntegers } from '../../../admin/export/exact-json.ts'
 import { Importer, type RequireRegion } from '../../../admin/export/importer.ts'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import { settingsIn } from '../../../topology/region-settings.ts'
+import { refuseOldEntries } from '../../../topology/sites.ts'
 import type { AdminApi, RegionMessage, RegionSettingsMessage } from '../../../wire/services/admin.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'
@@ -132,6 +133,8 @@ async function regionPreparer(
   const { regions } = await api.listRegions({})
   const names = regions.map(({ name }) => name)
   return async (name, exported) => {
+    if (options.overwrite !== true)
+      refuseOldEntries(name, regions.find((region) => region.name === name)?.sites)
     if (created.includes(name) && names.includes(name) && exported !== undefined) {
       await applyExportedSettings(api, name, exported)
       return true
