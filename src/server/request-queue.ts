@@ -22,6 +22,7 @@ import {
   FOLLOWS,
   Opcode,
   Operation,
+  READ_AT,
   RECORD,
   readBefore,
   readOperation,
@@ -206,16 +207,18 @@ export class RequestQueue {
     op.beforeTag = undefined
     op.ticket = 0
     op.turn = -1
+    op.readStamp = -1
     while (reader.remaining > 0) {
       const prefix = reader.bytes[reader.at] as number
-      // Optional prefixes precede the opcode. Their codes range from UPDATE to TIMED.
-      if (prefix < UPDATE || prefix > TIMED) return
+      // Optional prefixes precede the opcode. Their codes range from READ_AT to TIMED.
+      if (prefix < READ_AT || prefix > TIMED) return
       reader.skip(1)
       if (prefix === FOLLOWS) this.followedDistances.push(reader.varint())
       else if (prefix === RECORD) readRecord(reader, op)
       else if (prefix === BEFORE) readBefore(reader, op)
       else if (prefix === TICKET) op.ticket = reader.varint()
       else if (prefix === UPDATE) readUpdate(reader, op)
+      else if (prefix === READ_AT) op.readStamp = reader.varint()
       else this.isTimed = true
     }
   }

@@ -1,8 +1,8 @@
 /**
  * Writes one batch of a warming source into the cache, and counts each item as stored, skipped or failed.
  *
- * - A row is stored only if its key has no entry, so it never overwrites another write. However, a delete of a missing
- *   key leaves no trace, so a row that was read before such a delete is still stored.
+ * - A row is stored only if its key has no entry, so it never overwrites another write. It is also skipped if its tags
+ *   were invalidated, or this client has changed its key, since the run began (client/loading/read-point.ts).
  * - A key is loaded under a fill lease (the exclusive right to fill the entry), which is acquired before the loader
  *   runs. A write, delete or invalidation ends the lease.
  * - An error that concerns a single key or value is counted, and an outage is retried. Any other error ends the run,
@@ -11,6 +11,7 @@
 
 import { CacheClient } from '../client/cache-client.ts'
 import { encodeTags } from '../client/calls/mutation.ts'
+import { RegionCalls } from '../client/calls/region-calls.ts'
 import { checkKey } from '../client/calls/target.ts'
 import { ValueMismatch } from '../client/codecs/value-format.ts'
 import type { NotStored } from '../client/connection/connection-status.ts'
@@ -21,14 +22,16 @@ import {
   isKeyFailure,
   type LoaderOfMany,
 } from '../client/loading/load-options.ts'
+import { ReadPoint } from '../client/loading/read-point.ts'
 import { resultsOfMset } from '../client/operations/mset-results.ts'
+import { READ_POINT } from '../client/operations/set.ts'
 import { parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
-import { isOtherVersion } from '../client/other-package.ts'
+import { isOtherVersion, refuseOtherVersion } from '../client/other-package.ts'
 import { CacheError, type ErrorCode, invalidArgument, quoteKey, toCacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { uniform } from '../kernel/random.ts'
 import { backoffMs } from '../kernel/timing/backoff.ts'
-import { isOutage } from '../kernel/timing/retrying.ts'
+import { isOutage, retrying } from '../kernel/timing/retrying.ts'
 import { nextTurn, sleep } from '../kernel/timing/sleep.ts'
 import type { Plan } from './options.ts'
 import type { Services } from './services.ts'
@@ -61,6 +64,8 @@ export class BatchWriter<T> {
   #ttlMs: number | undefined
   /** The latest error caused by an outage, which is thrown when the retries run out. */
   #outage: CacheError | undefined
+  /** The moment before a source of rows was opened. */
+  #readPoint: ReadPoint | undefined
 
   constructor(services: Services, plan: Plan<T>, signal: AbortSignal) {
     this.#services = services
@@ -75,6 +80,25 @@ export class BatchWriter<T> {
    */
   get lacksTtl(): boolean {
     return this.#plan.kind === 'rows' && this.#ttlMs === undefined && this.#plan.ttlJitter > 0
+  }
+
+  /** Call this before a source of rows is opened, and `end` after the run. */
+  async beginRows(): Promise<void> {
+    const { cache } = this.#services
+    refuseOtherVersion(cache, 'warming from rows')
+    if (!(cache instanceof CacheClient))
+      throw invalidArgument(
+        'warming from rows needs a cache from connect, not a wrapper: pass that cache, or warm from keys with the option load',
+      )
+    const readPoint = new ReadPoint(new RegionCalls(cache.core, cache.handle))
+    this.#readPoint = readPoint
+    const signal = this.#signal
+    const goesOn = (error: CacheError, retries: number): boolean => isOutage(error) && retries < RETRIES_MAX
+    await retrying(this.#services, { ...BACKOFF, goesOn }, signal, () => readPoint.fetchStamps({ signal }))
+  }
+
+  end(): void {
+    this.#readPoint?.end()
   }
 
   async write(items: readonly T[]): Promise<void> {
@@ -128,7 +152,7 @@ export class BatchWriter<T> {
       }
       const share = 1 - ttlJitter * uniform(this.#services.random)
       const ttl = ttlMs === 0 ? 'never' : ttlMs && Math.ceil(ttlMs * share)
-      const own: SetOptions = { when: 'absent', ttl, ...entry }
+      const own = { when: 'absent', ttl, ...entry, [READ_POINT]: this.#readPoint } as const
       const tags = typeof options.tags === 'function' ? options.tags(item) : undefined
       if (tags === undefined) rows.push([key, value, own])
       else if (this.#passes(key, () => encodeTags(tags))) rows.push([key, value, { ...own, tags }])
@@ -136,7 +160,9 @@ export class BatchWriter<T> {
     return rows
   }
 
-  async #set(rows: Row[]): Promise<Row[]> {
+  async #set(allRows: Row[]): Promise<Row[]> {
+    const rows = allRows.filter(([key]) => !this.#readPoint?.isOutdated(key))
+    this.skipped += allRows.length - rows.length
     const outcomes = await resultsOfMset(this.#services.cache.mset(rows))
     const again = new Set<string>()
     let sample: [string, Version] | undefined

@@ -78,8 +78,8 @@ export interface WarmOptions<T, V = unknown>
 export interface WarmProgress {
   readonly stored: number
   /**
-   * The number of items that were skipped because the key already had an entry, was changed during its load, or has no
-   * value.
+   * The number of items that were skipped because the key already had an entry, was changed or invalidated since its
+   * value was read, or has no value.
    */
   readonly skipped: number
   /**

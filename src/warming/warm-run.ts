@@ -61,6 +61,7 @@ export class WarmRun<T> {
     await Promise.all(this.#underWay)
     for (const timer of timers) timer.cancel()
     unfollow()
+    this.#writer.end()
     const result = this.#report(!signal.aborted)
     if (signal.aborted) throw this.#failure === undefined ? abortedError(signal) : this.#failure.error
     return result
@@ -69,6 +70,7 @@ export class WarmRun<T> {
   async #read(source: WarmSource<T>): Promise<void> {
     const { signal } = this.#stop
     signal.throwIfAborted()
+    if (this.#plan.kind === 'rows') await this.#writer.beginRows()
     const items = checkItems(typeof source === 'function' ? await source({ signal }) : source)
     if (Array.isArray(items)) this.#total ??= items.length
     else if (items instanceof Set || items instanceof Map || items instanceof CountedItems)

@@ -13,6 +13,7 @@ const CALLS: Readonly<Record<string, string>> = {
   announce: 'invalidateTags',
   findPattern: 'scan',
   findPrefix: 'clear',
+  stamps: 'warm',
   store: 'set',
   amend: 'set',
   storeDeletion: 'delete',

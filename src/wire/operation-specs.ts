@@ -154,6 +154,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   invalidateTags: row('search', { ...SEARCH, ...LENT, needs: ['delete'] }),
   findPattern: row('search', SEARCH),
   findPrefix: row('search', { ...SEARCH, subject: 'prefix', needs: ['delete'] }),
+  stamps: row('search', { ...SEARCH, needs: ['write'] }),
   scan: row('scan', SEARCH),
   stats: row('stats', { subject: 'statistics', needs: ['monitor'], isSlow: true }),
   publish: row('publish', { ...CHANNEL, needs: ['write'], result: 'count' }),

@@ -5,7 +5,7 @@
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*
  * operation := prefix* opcode:u8 flags:u8 [timeoutMs:varint] body
  * prefix := TIMED | FOLLOWS distance:varint | RECORD counter:varint [session] | BEFORE mark:varint tag:text | TICKET token:varint
- *   | UPDATE turn:varint keeps:u8
+ *   | UPDATE turn:varint keeps:u8 | READ_AT stamp:varint
  * ```
  * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). A client also numbers the writes of its
  * session, and reports with `firstIncomplete` that it has finished all writes with a lower number.
@@ -130,6 +130,8 @@ export const Opcode = {
   settleRow: 0x45,
   /** Waits until it is the client's turn to update a key, or gives that turn up (features/updates/turns.ts). */
   turn: 0x46,
+  /** Returns a node's highest invalidation stamp, which holds for the partitions that the answer covers. */
+  stamps: 0x47,
   /** An operation that was cancelled before it was sent. No result is returned. */
   none: 0x7f,
 } as const
@@ -178,6 +180,19 @@ export function writeUpdate(w: ByteWriter, turn: number, keeps: number): void {
 export function readUpdate(r: ByteReader, op: Operation): void {
   op.turn = r.varint()
   op.keeps = r.uint8()
+}
+
+/**
+ * An operation prefix for a conditional SET or FILL whose value was read after STAMPS had returned this stamp. The
+ * condition also fails if one of the value's tags has been invalidated since.
+ */
+export const READ_AT = 0x78
+/** The first protocol version with READ_AT and STAMPS. */
+export const READ_AT_VERSION = 14
+
+export function writeReadAt(w: ByteWriter, stamp: number): void {
+  w.uint8(READ_AT)
+  w.varint(stamp)
 }
 
 /**
@@ -437,6 +452,8 @@ export class Operation {
   /** The token in the prefix UPDATE, or −1 without that prefix. `keeps` counts only with the prefix. */
   turn = -1
   keeps = 0
+  /** The stamp in the prefix READ_AT, or −1 without that prefix. */
+  readStamp = -1
   opcode = 0
   flags = 0
   /** The operation's timeout in milliseconds, or 0 to use the stream's default. */
@@ -820,6 +837,10 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.regionId = r.varint()
       readNumbers(r, op, 2)
       readPattern(r, op)
+      return
+    case Opcode.stamps:
+      op.regionId = r.varint()
+      readNumbers(r, op, 2)
       return
     case Opcode.publish:
       readTarget(r, op)

@@ -26,7 +26,7 @@
  * | atomic | see wire/atomic.ts |
  * | scan | next bucket:varint (64: the partition is finished), count:varint, stored keys:blob… |
  * | clear | varint: entries removed |
- * | invalidateTags, findPattern, findPrefix, findPending | see wire/searches.ts |
+ * | invalidateTags, findPattern, findPrefix, findPending, stamps | see wire/searches.ts |
  * | stats | text: one JSON object |
  */
 

@@ -9,17 +9,19 @@ import type { Version } from '../../kernel/ids.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { ABSENCE_VERSION, withAbsenceMark, withoutAbsenceMark } from '../../wire/absences.ts'
-import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
+import { Codec, Flag, Opcode, TAG_BYTES_MAX, writeReadAt } from '../../wire/operations.ts'
 import { readRoleList, readTagList, Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
 import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
+import type { OperationId } from '../calls/operation-ids.ts'
 import type { Link } from '../calls/pending.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readFailedCondition } from '../calls/shown-entry.ts'
-import type { RegionHandle } from '../calls/target.ts'
+import type { RegionHandle, Target } from '../calls/target.ts'
 import { copyToBuffer } from '../codecs/buffers.ts'
 import { ABSENCE, type ValueCodec } from '../codecs/value-codec.ts'
 import { type CopyPool, POOLED_BYTES_MIN } from '../connection/copy-pool.ts'
+import type { ReadPoint } from '../loading/read-point.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type AccessControl, readVersion } from './entry.ts'
@@ -34,6 +36,8 @@ export const KEEP_EXPIRY: unique symbol = Symbol('keep expiry')
  * own time to live in milliseconds, which `touch` restarts. If that is unknown, pass 0, and the region's applies.
  */
 export const OWN_TTL: unique symbol = Symbol('own time to live')
+/** An internal option of a conditional `set`, with the `ReadPoint` before which its value cannot have been read. */
+export const READ_POINT: unique symbol = Symbol.for('ringcache read point')
 
 /** The most roles for which one entry can be reserved. */
 const ENTRY_ROLES_MAX = 16
@@ -50,6 +54,8 @@ export class SetMutation extends Mutation {
   leaseToken = 0
   /** Whether the value only records that a loader found nothing. */
   isAbsence = false
+  /** The moment before the value was read, if the node is to refuse it after a later invalidation. */
+  readPoint: ReadPoint | undefined
 
   override get valueBytes(): number {
     return this.value?.length ?? 0
@@ -93,6 +99,19 @@ export class SetMutation extends Mutation {
     this.isInline = length <= INLINE_SET_BYTES_MAX
     this.value = this.copy?.bytes ?? copyToBuffer(encoded)
     this.codec = valueCodec.codec
+  }
+
+  override encode(
+    w: ByteWriter,
+    timeoutMs: number,
+    target: Target,
+    id: OperationId | undefined,
+    uploadId: number,
+    link: Link,
+  ): void {
+    const stamp = this.readPoint?.stampFor(target.partition, link)
+    if (stamp !== undefined) writeReadAt(w, stamp)
+    super.encode(w, timeoutMs, target, id, uploadId, link)
   }
 
   override readResult(
@@ -167,6 +186,7 @@ export function setMutation(
   if (options !== undefined) {
     mutation.keepsExpiry = KEEP_EXPIRY in options
     if (OWN_TTL in options) mutation.ownTtlMs = options[OWN_TTL] as number
+    if (READ_POINT in options) mutation.readPoint = options[READ_POINT] as ReadPoint
     mutation.setCondition(options.when)
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {

@@ -7,6 +7,7 @@
 
 import { KeyTable, SLOTS, slotOf } from '../../kernel/key-table.ts'
 import type { KeyReservation } from './key-reservation.ts'
+import type { LaterChanges } from './later-changes.ts'
 import { PendingWrites } from './pending-writes.ts'
 
 /** An operation, as the queues see it (pending-operation.ts). */
@@ -16,6 +17,8 @@ export interface QueuedOperation<O extends QueuedOperation<O>> {
   readonly key: string
   readonly keySlot: number
   readonly isHeld: boolean
+  /** Whether the write only caches a value that was read earlier, and so is no change of the key. */
+  readonly hasReadPoint: boolean
   entry: QueueEntry<O> | undefined
   /** Whether the client has issued a write of the key after this read. */
   isOvertaken: boolean
@@ -186,6 +189,8 @@ export class RegionQueues<O extends QueuedOperation<O>> {
   readonly reservations: KeyReservation[] = []
   /** A promise for each request that `getOrSet` with `returnEarly` has left running. */
   readonly backgroundStores: Set<Promise<unknown>> = new Set()
+  /** The changes since each open read point (loading/read-point.ts). */
+  readonly laterChanges: LaterChanges[] = []
   /** Each slot holds at most one uncontended write, which then needs no queue. */
   readonly #uncontendedWrites = new Array<O | undefined>(SLOTS).fill(undefined)
   /** For each slot, how many keys have an uncontended write or a queue. Most reads find 0 and look no further. */
@@ -205,6 +210,7 @@ export class RegionQueues<O extends QueuedOperation<O>> {
 
   addWrite(write: O): void {
     const { key, keySlot } = write
+    if (this.laterChanges.length > 0 && !write.hasReadPoint) this.#noteChange(key)
     this.events.promoteReads(keySlot)
     if (this.#uncontendedWrites[keySlot] !== undefined || this.#queues.get(key, keySlot) !== undefined) {
       this.queueOf(key, keySlot).add(write)
@@ -216,6 +222,7 @@ export class RegionQueues<O extends QueuedOperation<O>> {
 
   /** Adds a write of several keys (an atomic group) to the queue of a key other than its first. */
   join(write: O, key: string): void {
+    this.#noteChange(key)
     const queue = this.queueOf(key)
     this.events.promoteReads(queue.slot)
     queue.add(write)
@@ -248,6 +255,10 @@ export class RegionQueues<O extends QueuedOperation<O>> {
     if (!queue.isIdle || this.#queues.get(queue.key, queue.slot) !== queue) return
     this.#queues.delete(queue)
     this.#adjustBusyKeys(queue.slot, -1)
+  }
+
+  #noteChange(key: string): void {
+    for (const changes of this.laterChanges) changes.addKey(key)
   }
 
   #adjustBusyKeys(slot: number, delta: number): void {

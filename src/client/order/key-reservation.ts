@@ -89,7 +89,7 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
 }
 
 /** FNV-1a over the UTF-16 code units. */
-function hashOf(key: string): number {
+export function hashOf(key: string): number {
   let hash = 0x811c_9dc5 | 0
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x0100_0193)
   return hash ^ (hash >>> 15)

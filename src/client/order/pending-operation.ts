@@ -22,7 +22,11 @@ export interface OrderedCall extends Call {
   /** The entries that a write may store. */
   entriesOf?(slot: number): readonly StoredEntry[]
   /** Returns the mutation of a single-key write, so that an invalidation can turn it into a deletion. */
-  mutationOf?(slot: number): { readonly isDroppable: boolean; drop(replaced?: Version): void }
+  mutationOf?(slot: number): {
+    readonly isDroppable: boolean
+    readonly readPoint?: unknown
+    drop(replaced?: Version): void
+  }
 }
 
 /**
@@ -118,6 +122,10 @@ export class PendingOperation extends PendingWrite {
   /** Whether it is in a frame, and waits for its answer. */
   get isUnderWay(): boolean {
     return this.ring?.find(this.requestId)?.state === 'awaited'
+  }
+
+  get hasReadPoint(): boolean {
+    return this.call.mutationOf?.(this.slot).readPoint !== undefined
   }
 
   override get isDroppable(): boolean {

@@ -79,7 +79,10 @@ export async function invalidateAfterWrites(
   invalidate: () => Promise<InvalidationStamps | undefined>,
 ): Promise<number> {
   const { core } = calls
-  const { writes, reservations } = core.order.of(calls.region)
+  const { writes, reservations, laterChanges } = core.order.of(calls.region)
+  if (!('tags' in scope))
+    for (const changes of laterChanges)
+      changes.addPattern('pattern' in scope ? scope.pattern : patternOfPrefix(scope.prefix))
   const hasNoEarlierWrites = writes.all.length === 0 && reservations.length === 0
   const invalidation = hasNoEarlierWrites ? undefined : new Invalidation(calls, scope)
   // The caller may be inside the write function of a backing store. Earlier writes may be waiting for that function, so

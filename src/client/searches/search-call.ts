@@ -1,25 +1,28 @@
 /**
  * One request of a search, which is an operation on all partitions of a region: INVALIDATE_TAGS, FIND_PATTERN,
- * FIND_PREFIX or FIND_PENDING. The request lists many partitions of one node. The node answers which of them it has
+ * FIND_PREFIX, FIND_PENDING or STAMPS. The request lists many partitions of one node. The node answers which of them it has
  * processed ("covered"), and which are left to request again.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type { Opcode } from '../../wire/operations.ts'
+import { Opcode } from '../../wire/operations.ts'
 import { readCovered, type SearchAnswer, skipIfAllCovered, writeAsked } from '../../wire/searches.ts'
 import type { CallDescription } from '../calls/described-call.ts'
+import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 
 export interface SearchOperation {
-  readonly method: 'invalidateTags' | 'clear' | 'scan' | 'flush'
+  readonly method: 'invalidateTags' | 'clear' | 'scan' | 'flush' | 'mset'
   readonly opcode: Opcode
   readonly flags: number
   /** The encoded fields of the request that follow the list of partitions. */
   readonly rest: Uint8Array
+  /** Throws a CacheError if the request must not be sent to this node. */
+  readonly checkLink?: (link: Link) => void
   /**
-   * Receives the invalidation stamp (a Lamport timestamp) that a node gave the tags. The stamp applies to the requested
-   * partitions, except those in `left`, which the node did not cover.
+   * Receives the invalidation stamp (a Lamport timestamp) that a node gave the tags, or for STAMPS its highest one. The
+   * stamp applies to the requested partitions, except those in `left`, which the node did not cover.
    */
   readonly onStamp?:
     | ((invalidationStamp: number, requestedPartitions: readonly number[], left: readonly number[]) => void)
@@ -68,7 +71,8 @@ export function describeSearch(
     at: partitions[0] as number,
     address: 'region',
     flags: search.flags,
-    write(w, { topology }) {
+    write(w, { topology }, link) {
+      search.checkLink?.(link)
       w.raw(list.encode(topology))
       w.raw(search.rest)
     },
@@ -76,7 +80,7 @@ export function describeSearch(
       // An invalidation does not need to know where entries were found.
       const isFullyCovered = isInvalidation && skipIfAllCovered(r, partitions.length)
       const answer = isFullyCovered ? { found: [], left: [] } : readCovered(r, partitions)
-      const invalidationStamp = isInvalidation ? r.varint() : 0
+      const invalidationStamp = isInvalidation || search.opcode === Opcode.stamps ? r.varint() : 0
       if (!call.settled) search.onStamp?.(invalidationStamp, partitions, answer.left)
       return answer
     },

@@ -1,6 +1,6 @@
 /**
- * Handles the requests that visit many partitions of a node: INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN and
- * FIND_PREFIX. Each becomes a search (features/tags/searches.ts) that is limited by the caller's permissions. A
+ * Handles the requests that visit many partitions of a node: INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN,
+ * FIND_PREFIX and STAMPS. Each becomes a search (features/tags/searches.ts) that is limited by the caller's permissions. A
  * search goes on after the request's frame and `Operation` are reused, so it gets copies of their data.
  *
  * If a region is shared with other sites (clusters), a client first announces an invalidation to them, and then sends
@@ -81,6 +81,10 @@ export class SearchRequests {
       partitions: this.#partitionLists.read(op, body, topology.partitions.length),
       outcome: new Outcome(sink, requestId, op.opcode, this.#ports.clock.monotonicMs() + timeoutMs),
     }
+    if (op.opcode === Opcode.stamps) {
+      this.#answerHighestStamp(request)
+      return
+    }
     const link = this.#ports.links.get(op.regionId)
     const sendsToSites = link?.sends === true
     if (op.opcode === Opcode.findPattern || op.opcode === Opcode.findPrefix) {
@@ -121,6 +125,16 @@ export class SearchRequests {
       require: isImported ? undefined : this.#deletePermissionCheck(op, access),
       announcement: sendsToSites ? announcement : undefined,
     })
+  }
+
+  /** The search visits no partition. Its confirmation round brings the stamp to the next primaries (R125). */
+  #answerHighestStamp(request: SearchRequest): void {
+    request.outcome.invalidationStamp = this.#engine.invalidationStamps.highest
+    this.#ports.keySearches.add(
+      request,
+      () => 'none',
+      () => [],
+    )
   }
 
   /**

@@ -1,8 +1,8 @@
 /** Describes a write that has passed the primary's checks, and computes the fields of the entry that it stores. */
 
-import type { Engine } from '../../engine/engine.ts'
+import { type Engine, Freshness } from '../../engine/engine.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
-import type { Operation } from '../../wire/operations.ts'
+import { type Operation, tagViews } from '../../wire/operations.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import type { OperationId } from '../log/effects.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
@@ -41,7 +41,8 @@ export function ttlOf({ op, region }: Pick<Write, 'op' | 'region'>): number {
 
 /**
  * Returns the write stamp of the new entry, a Lamport timestamp that orders it among tag invalidations. If the client
- * issued an invalidation after this write, the write stamp is kept below the stamp of that invalidation (R158).
+ * issued an invalidation after this write, the write stamp is kept below the stamp of that invalidation (R158). A
+ * value that was read earlier keeps the stamp of that moment (R186).
  */
 export function writeStampOf(engine: Engine, op: Operation, body: Uint8Array): number {
   const { invalidationStamps } = engine
@@ -50,9 +51,23 @@ export function writeStampOf(engine: Engine, op: Operation, body: Uint8Array): n
     tag === undefined
       ? op.beforeStamp
       : invalidationStamps.last(engine.hashTag(op.regionId, tag, 0, tag.length), body, op.keyStart, op.keyEnd)
-  return laterInvalidationStamp > 0
-    ? Math.min(invalidationStamps.highest, laterInvalidationStamp - 1)
-    : invalidationStamps.highest
+  const stamp =
+    op.readStamp < 0 ? invalidationStamps.highest : Math.min(invalidationStamps.highest, op.readStamp)
+  return laterInvalidationStamp > 0 ? Math.min(stamp, laterInvalidationStamp - 1) : stamp
+}
+
+/** Whether one of the value's tags may have been invalidated since the value was read (R186). */
+export function isReadBeforeInvalidation({ engine, clock }: NodeState, { op, body }: Write): boolean {
+  const { invalidationStamps: stamps } = engine
+  const { readStamp, regionId, keyStart, keyEnd } = op
+  if (readStamp < 0 || op.tagCount === 0) return false
+  // A higher stamp shows that this node has lost stamps, so that its later ones cannot be compared.
+  if (readStamp > stamps.highest) return true
+  const nowMs = clock.monotonicMs()
+  return tagViews(op, body).some((tag) => {
+    const hash = engine.hashTag(regionId, tag, 0, tag.length)
+    return stamps.freshness(hash, readStamp, body, keyStart, keyEnd, nowMs) !== Freshness.fresh
+  })
 }
 
 /** When an entry is removed, or 0 for never. After its time to live, it stays readable as stale for `graceMs`. */

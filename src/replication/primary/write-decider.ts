@@ -23,7 +23,7 @@ import type { Outcome } from '../state/clients/outcome.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { hasRoomForBatch, type Write } from './admitted-write.ts'
+import { hasRoomForBatch, isReadBeforeInvalidation, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
 import { conditionHolds, isPresent } from './entry-condition.ts'
@@ -157,7 +157,10 @@ export class WriteDecider {
   /** Returns whether the write's condition holds for the fresh entry. If not, it answers with that entry. */
   checkCondition(write: Write, entry: EntryIndex | undefined): boolean {
     const { replica, op, body, outcome } = write
-    const isAdmitted = op.turn < 0 || this.#parts.features.writes.admitsUpdate(write)
+    const isAdmitted =
+      op.turn < 0
+        ? !isReadBeforeInvalidation(this.#parts, write)
+        : this.#parts.features.writes.admitsUpdate(write)
     if (isAdmitted && conditionHolds(this.#parts.engine, op, entry)) return true
     const isLoad = (op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded) && op.token > 0
     if (entry === undefined && !isLoad) this.keys.onEntryMissed(replica.partition, op, body)
@@ -204,7 +207,8 @@ export class WriteDecider {
   }
 
   logSet(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
-    this.keys.set(this.#newEffect(), write, fields, kind, tagsSeen)
+    // For other sites, a value that was read earlier is a load, and so loses against their writes (X5).
+    this.keys.set(this.#newEffect(), write, fields, write.op.readStamp < 0 ? kind : kind && 'load', tagsSeen)
     this.#append(write, write.staged)
     this.#parts.expiryAndEviction.makeRoom(write.replica, write.op.regionId)
   }

@@ -84,6 +84,7 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.invalidateTags]: [...SEARCHED, varint('graceMs'), 'tags'],
   [Opcode.findPattern]: [...SEARCHED, 'pattern'],
   [Opcode.findPrefix]: [...SEARCHED, 'pattern'],
+  [Opcode.stamps]: [...SEARCHED],
   [Opcode.store]: [...STORED, u8('codec'), 'value'],
   [Opcode.storeUploaded]: [...STORED, u8('codec'), { u32: 'uploadId' }],
   [Opcode.storeDeletion]: CHANGED,

@@ -132,6 +132,7 @@ export class RequestMaker {
         return
       case Opcode.invalidateTags:
       case Opcode.invalidateAnnounced:
+      case Opcode.stamps:
       case Opcode.findPattern:
       case Opcode.findPrefix: {
         const hasTags = opcode === Opcode.invalidateTags || opcode === Opcode.invalidateAnnounced
@@ -139,6 +140,7 @@ export class RequestMaker {
         w.varint(integerBetween(random, 0, this.#regions - 1))
         const partitions = Array.from({ length: integerBetween(random, 1, this.#partitions) }, (_, i) => i)
         writeAsked(w, partitions, () => integerBetween(random, 1, 2))
+        if (opcode === Opcode.stamps) return
         if (!hasTags) {
           w.text(['', 'k', 'k1*'][integerBetween(random, 0, 2)] as string)
           return

@@ -177,6 +177,8 @@ function isAllowedByReference(
       return onSome('read')
     case Opcode.watch:
       return op.mode === NameKind.pattern ? onSome('read') : onKey('read')
+    case Opcode.stamps:
+      return onSome('write')
     case Opcode.invalidateTags:
       return onSome('delete')
     case Opcode.clear:

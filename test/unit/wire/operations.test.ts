@@ -283,6 +283,14 @@ const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
       read: (op, body) => [op.graceMs, body.slice(op.patternStart, op.patternEnd)],
     },
   ],
+  [
+    Opcode.stamps,
+    {
+      write: (w, { regionId, count, partitionEpoch }) => varints(w, [regionId, 1, count, partitionEpoch]),
+      expected: () => [1],
+      read: (op) => [op.count],
+    },
+  ],
   [Opcode.findPattern, KEY_SEARCH],
   [Opcode.findPrefix, KEY_SEARCH],
 ] satisfies [Opcode, OwnBody][])
