@@ -12,25 +12,30 @@ import type { CallOrder } from '../order/call-order.ts'
 export class CalledRemovals {
   /** False in a client that acts for others, such as the proxy's. Their next write may go through another client. */
   repeatsFailures = true
-  readonly #ends = new Set<Promise<void>>()
+  #runningCount = 0
+  #onAllEnded: (() => void) | undefined
 
-  /** Makes `close` wait for the promise, and returns it. */
-  track<T>(removal: Promise<T>): Promise<T> {
-    const forget = (): void => void this.#ends.delete(end)
-    const end = removal.then(forget, forget)
-    this.#ends.add(end)
-    // A new promise, because the handler above would hide a rejection that the application does not handle.
-    return removal.then()
+  /** Makes `close` wait for the promise, and settles like it. */
+  async track<T>(removal: Promise<T>): Promise<T> {
+    this.#runningCount++
+    try {
+      return await removal
+    } finally {
+      if (--this.#runningCount === 0) this.#onAllEnded?.()
+    }
   }
 
   /** Resolves once all removals have ended, or after `limitMs`. Returns undefined if there is nothing to wait for. */
   whenEnded(order: CallOrder, scheduler: Scheduler, limitMs: number): Promise<void> | undefined {
     const deletes = order.pendingWrites().filter(({ hasEnded, entries }) => !hasEnded && entries.length === 0)
-    if (limitMs <= 0 || deletes.length + this.#ends.size === 0) return undefined
+    if (limitMs <= 0 || deletes.length + this.#runningCount === 0) return undefined
     const wait = async (): Promise<void> => {
       await Promise.all(deletes.map((write) => write.until('hasEnded')))
-      // A removal that fails meanwhile adds its repeat.
-      while (this.#ends.size > 0) await Promise.all(this.#ends)
+      // This is checked only now, because a delete that has failed meanwhile has added its repeat.
+      if (this.#runningCount === 0) return
+      const { promise, resolve } = Promise.withResolvers<void>()
+      this.#onAllEnded = resolve
+      await promise
     }
     return within(scheduler, limitMs, wait(), () => {})
   }
