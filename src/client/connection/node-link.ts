@@ -328,7 +328,7 @@ export class NodeLink implements BulkHost {
         else this.welcomedNodeId = welcome.nodeId
         this.#options.credentials.recordAcceptance()
         this.incarnation = incarnation
-        this.protocolVersion = welcome.version
+        this.#setProtocolVersion(welcome)
         if (lane === 'operations') this.#setRefusing(welcome.isRefusing === true)
         this.#events.welcomed(this, welcome)
         this.name = welcome.nodeId
@@ -388,6 +388,18 @@ export class NodeLink implements BulkHost {
       },
     })
     return connection
+  }
+
+  /**
+   * Queued operations were encoded for the version of the last stream. If the node has returned to the previous release,
+   * it would misread them, so they go back to the router, which encodes them again.
+   */
+  #setProtocolVersion({ version, nodeId: node }: Welcome): void {
+    const hasFallen = version < this.protocolVersion
+    this.protocolVersion = version
+    if (!hasFallen) return
+    const text = `node ${node} has returned to an earlier release: repeat the call`
+    this.operations.batcher.failUnsent(new CacheError('UNAVAILABLE', text, { node }))
   }
 
   /**

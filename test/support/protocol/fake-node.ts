@@ -53,7 +53,7 @@ export interface FakeClusterOptions {
   readonly partitions?: number
   readonly creditBytes?: number
   /** The protocol version that the nodes choose. */
-  readonly version?: number
+  version?: number
 }
 
 interface Stored {
@@ -65,6 +65,7 @@ interface Stored {
 /** An operation as it arrived, for assertions. */
 export interface Received {
   readonly opcode: number
+  readonly mode: number
   readonly key: string
   readonly counter: number
   readonly session: string
@@ -318,6 +319,7 @@ class FakeSession {
     const writes = op.opcode >= Opcode.set && op.opcode < Opcode.scan
     return {
       opcode: op.opcode,
+      mode: op.mode,
       key: keyed ? Buffer.from(r.bytes.subarray(op.keyStart, op.keyEnd)).toString() : '',
       counter: writes || op.opcode === Opcode.clear ? op.counter : 0,
       session: op.session === '' ? (this.#hello?.session ?? '') : op.session,

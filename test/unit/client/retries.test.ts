@@ -3,7 +3,8 @@ import { resultsOfMset } from '../../../src/client/operations/mset-results.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { Opcode } from '../../../src/wire/operations.ts'
+import { PROTOCOL_VERSION_MIN } from '../../../src/wire/frames.ts'
+import { CountRestart, Opcode } from '../../../src/wire/operations.ts'
 import { type Bench, makeBench, openBench } from '../../support/clients/client-on-loopback.ts'
 import type { FakeNode } from '../../support/protocol/fake-node.ts'
 
@@ -62,6 +63,21 @@ describe('the retry logic of the client', () => {
       expect(node.received).toHaveLength(1)
     })
   }
+
+  it('encodes a queued write again if its node returns with the previous release', async () => {
+    const { cache, run, cluster, time } = await openBench({ ttl: '1m' }, { nodes: 1 })
+    const node = singleNodeOf(cluster.nodes)
+    node.behave = () => 'WRONG_TYPE'
+    cluster.kill(0)
+    await time.advance(1)
+    const counting = cache.count('k', 1, { restartTtl: true }).catch(() => {})
+    cluster.options.version = PROTOCOL_VERSION_MIN
+    cluster.revive(0)
+    await run(counting)
+    expect(node.received.map(({ opcode, mode }) => [opcode, mode])).toEqual([
+      [Opcode.count, CountRestart.given],
+    ])
+  })
 
   it('refuses a node that chooses a protocol version before 1.5.0, with the upgrade step', async () => {
     await expect(makeBench({ nodes: 1, version: 12 }).connect()).rejects.toMatchObject({
