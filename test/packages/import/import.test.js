@@ -31,7 +31,7 @@ test('startTracing names the packages to install if OpenTelemetry is missing', a
   await assert.rejects(startTracing(), { code: 'CONFIGURATION', message: /npm install @opentelemetry\/api`/ })
   await assert.rejects(startTracing({ endpoint: 'http://127.0.0.1:1', serviceName: 'shop' }), {
     code: 'CONFIGURATION',
-    message: /api@.*sdk-trace-node@.*resources@.*exporter-trace-otlp-http@/,
+    message: /npm install @opentelemetry\/api .*sdk-trace .*resources .*exporter-trace-otlp-http`/,
   })
 })
 
