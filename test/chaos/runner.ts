@@ -20,7 +20,7 @@ import type { Network, NetworkKind } from '../harness/network/network.ts'
 import { ProxyNetwork } from '../harness/network/proxy-network.ts'
 import { RemoteProcess } from '../harness/remote-process.ts'
 import { COLD_CONFIG } from '../support/workloads/cold-entries.ts'
-import type { ClientMethods, LedgerVerdict, ReadMode, WorkloadResult } from './client/messages.ts'
+import type { ClientMethods, LedgerVerdict, WorkloadResult } from './client/messages.ts'
 import { FAULTS } from './faults/catalogue.ts'
 import type { FaultContext } from './faults/fault.ts'
 import { FaultSchedule } from './faults/schedule.ts'
@@ -29,7 +29,7 @@ import { type ChaosReport, type FaultRecord, makeReport } from './report/report.
 import { judge } from './report/verdict.ts'
 import { Safety } from './safety.ts'
 import { say } from './say.ts'
-import { checkWholeData, hasVerify, internalErrors } from './whole-data.ts'
+import { checkWholeData, internalErrors } from './whole-data.ts'
 
 const CLIENT_PROCESS = fileURLToPath(new URL('./client/client-process.ts', import.meta.url))
 const HISTORY_PERIOD_MS = 60_000
@@ -48,20 +48,20 @@ export async function runChaos(options: ChaosOptions, folder: string): Promise<C
     build: options.build,
     folder,
     partitions: options.partitions,
-    ...(hasVerify(options.build) && { regions: COLD_CONFIG }),
+    regions: COLD_CONFIG,
     smallDisk: options.faults.includes('disk') && SmallDisk.problem() === undefined,
     falseClock: options.faults.includes('clock'),
   })
   await using clients = new Clients(ends.map((end) => new RemoteProcess(network, end, CLIENT_PROCESS)))
-  const read = await clients.connect(options, cluster.addresses)
+  await clients.connect(options, cluster.addresses)
   const commandLine = new CommandLine(cluster, clients.first.end)
   const safety = new Safety(cluster, clients.first, commandLine, options.healMs)
   await safety.detect()
   await safety.wait()
-  say(`${options.nodes} nodes serve; ${network.about}; reads: ${read}; files in ${folder}`)
+  say(`${options.nodes} nodes serve; ${network.about}; files in ${folder}`)
 
-  const cold = hasVerify(options.build) ? clients.first : undefined
-  await cold?.call('writeCold', null)
+  const cold = clients.first
+  await cold.call('writeCold', null)
   const historyFiles = ends.map((end) => join(folder, `history-${end}.jsonl`))
   const startedMs = nowMs()
   await clients.run(options, historyFiles)
@@ -87,13 +87,12 @@ export async function runChaos(options: ChaosOptions, folder: string): Promise<C
     nodes: options.nodes,
     seconds,
     network: `${network.kind}: ${network.about}`,
-    read,
     safety: safety.how,
     faults,
     leftOut,
     clients: results,
     ledger,
-    history: judge(parseHistory(text), read),
+    history: judge(parseHistory(text)),
     surprises: cluster.surprises,
     problems: [...problems, ...internalErrors(folder)],
     stallMs: options.stallMs,
@@ -129,12 +128,10 @@ interface Injected {
  */
 async function injectFaults(
   options: ChaosOptions,
-  cold: RemoteProcess<ClientMethods> | undefined,
+  cold: RemoteProcess<ClientMethods>,
   context: FaultContext,
 ): Promise<Injected> {
-  const leftOut: Record<string, string> = cold
-    ? {}
-    : { 'whole-data check': 'the build has no `cluster verify`' }
+  const leftOut: Record<string, string> = {}
   const possible = options.faults.filter((name) => {
     const problem = FAULTS[name].problem(context)
     if (problem !== undefined) leftOut[name] = problem
@@ -150,7 +147,7 @@ async function injectFaults(
   const schedule = new FaultSchedule(possible, context.random)
   const endAt = nowMs() + options.durationMs
   while (nowMs() < endAt) {
-    await cold?.call('changeCold', null)
+    await cold.call('changeCold', null)
     const fault = await injectOne(schedule.next(), context)
     faults.push(fault)
     const { name, what, problem } = fault
@@ -159,7 +156,7 @@ async function injectFaults(
       problems.push('the run was ended early, for the cluster did not heal')
       break
     }
-    const wrong = cold === undefined ? [] : await checkWholeData(cold, context.commandLine)
+    const wrong = await checkWholeData(cold, context.commandLine)
     problems.push(...wrong.map((what) => `after ${name}: ${what}`))
     await sleep(Math.max(0, Math.min(options.quietMs, endAt - nowMs())))
   }
@@ -192,15 +189,13 @@ class Clients implements AsyncDisposable {
     return this.#clients[0] as RemoteProcess<ClientMethods>
   }
 
-  /** Connects all clients, and returns the strongest read mode that they all support. */
-  async connect(options: ChaosOptions, addresses: readonly string[]): Promise<ReadMode> {
+  async connect(options: ChaosOptions, addresses: readonly string[]): Promise<void> {
     const { seed, build, timeoutMs } = options
-    const connected = await Promise.all(
+    await Promise.all(
       this.#clients.map((handle, client) =>
         handle.call('connect', { client, seed, build, addresses, timeoutMs }),
       ),
     )
-    return connected.every(({ read }) => read === 'linearizable') ? 'linearizable' : 'primary'
   }
 
   async run(options: ChaosOptions, historyFiles: readonly string[]): Promise<void> {

@@ -4,7 +4,7 @@
  * At the end of the run, no log may contain an internal error.
  */
 
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { CommandLine } from '../harness/cluster/command-line.ts'
@@ -13,11 +13,6 @@ import { isInternalError } from '../support/workloads/log-witness.ts'
 import type { ClientMethods } from './client/messages.ts'
 
 const STAGED_POLLS = 10
-
-/** Returns whether the build has the command `cluster verify`. Earlier builds cannot compare their replicas. */
-export function hasVerify(build: string): boolean {
-  return existsSync(join(build, 'dist', 'admin', 'verify.js'))
-}
 
 /**
  * Checks that the rarely changed entries are correct, that all replicas are equal, and that no unfinished transfer of a

@@ -15,7 +15,7 @@ import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '..
 import { nowNs } from '../../harness/monotonic.ts'
 import { recordRepeats } from '../../support/workloads/repeated-deletes.ts'
 import { type HotKey, HotKeys } from './hot-keys.ts'
-import type { ReadMode, WorkloadSettings } from './messages.ts'
+import type { WorkloadSettings } from './messages.ts'
 
 /**
  * The number of logical process ids reserved for each client. The linearizability history uses these ids to tell
@@ -27,12 +27,11 @@ type Step = readonly [op: HistoryOp, input: HistoryInput, run: () => Promise<His
 
 export class CheckedWorkload {
   readonly #cache: Cache
-  readonly #coherent: Cache | undefined
+  readonly #coherent: Cache
   readonly #recorder: HistoryRecorder
   readonly #settings: WorkloadSettings
   readonly #random: Random
   readonly #hot: HotKeys
-  readonly #read: ReadMode
   readonly #client: number
   #nextProcess: number
   #values = 0
@@ -52,27 +51,21 @@ export class CheckedWorkload {
     parts: {
       readonly client: number
       readonly seed: number
-      readonly read: ReadMode
-      /**
-       * A client for the coherent region, in which writes wait until near caches are invalidated. It is undefined if
-       * the cluster has no such region.
-       */
-      readonly coherent: Cache | undefined
+      /** A client for the coherent region, in which writes wait until near caches are invalidated. */
+      readonly coherent: Cache
     },
   ) {
     this.#cache = cache
     this.#recorder = recorder
     this.#settings = settings
     this.#client = parts.client
-    this.#read = parts.read
     this.#random = new SeededRandom(parts.seed + parts.client)
     this.#coherent = parts.coherent
-    const hasCoherent = parts.coherent !== undefined
-    this.#hot = new HotKeys(settings.hotKeys, settings.periodMs, settings.startNs, hasCoherent)
+    this.#hot = new HotKeys(settings.hotKeys, settings.periodMs, settings.startNs)
     this.#nextProcess = parts.client * PROCESSES_PER_CLIENT
     const violation = (what: string): void => void this.problems.push(what)
     for (const one of [cache, parts.coherent])
-      if (one !== undefined) recordRepeats({ cache: one, recorder, process: this.#nextProcess++, violation })
+      recordRepeats({ cache: one, recorder, process: this.#nextProcess++, violation })
   }
 
   start(): void {
@@ -131,7 +124,7 @@ export class CheckedWorkload {
       async () => {
         if (hot.isCoherent && uniform(this.#random) < 0.9)
           return { value: ((await this.#cacheFor(hot).get(hot.key)) ?? null) as string | number | null }
-        const entry = await this.#cacheFor(hot).getEntry(hot.key, { read: this.#read as 'primary' })
+        const entry = await this.#cacheFor(hot).getEntry(hot.key, { read: 'linearizable' })
         hot.version = entry?.version
         if (entry === undefined) return { value: null }
         return { value: entry.value as string | number, version: versionText(entry.version) }
@@ -201,7 +194,7 @@ export class CheckedWorkload {
   }
 
   #cacheFor(hot: HotKey): Cache {
-    return hot.isCoherent && this.#coherent !== undefined ? this.#coherent : this.#cache
+    return hot.isCoherent ? this.#coherent : this.#cache
   }
 
   #nextValue(): string {

@@ -3,13 +3,12 @@
  * the runner's requests (messages.ts), and exits with the runner.
  */
 
-import { createWriteStream, existsSync, type WriteStream } from 'node:fs'
-import { join } from 'node:path'
+import { createWriteStream, type WriteStream } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../../src/client/cache.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { HistoryRecorder, historyLine } from '../../../src/testing/history.ts'
-import { COHERENT_REGION, supportsCoherentRegions } from '../../harness/cluster/coherent-region.ts'
+import { COHERENT_REGION } from '../../harness/cluster/coherent-region.ts'
 import { codeOf, connectOf } from '../../harness/dist.ts'
 import { nowNs } from '../../harness/monotonic.ts'
 import { OpenLoop } from '../../harness/open-loop.ts'
@@ -20,7 +19,7 @@ import { OverlappingCalls } from '../../support/workloads/overlapping-calls.ts'
 import { CheckedWorkload } from './checked-workload.ts'
 import { Ledger } from './ledger.ts'
 import { LockWorkload } from './lock-workload.ts'
-import type { ClientMethods, ClientSettings, ReadMode, WorkloadResult, WorkloadSettings } from './messages.ts'
+import type { ClientMethods, ClientSettings, WorkloadResult, WorkloadSettings } from './messages.ts'
 
 /** The number of keys that a health probe writes, which is enough to reach every primary. */
 const PROBES = 128
@@ -31,7 +30,6 @@ class ChaosClient {
   #cache: Cache | undefined
   #watch: TopologyWatch | undefined
   #settings: ClientSettings | undefined
-  #read: ReadMode = 'primary'
   #ledger: Ledger | undefined
   #run:
     | {
@@ -53,7 +51,7 @@ class ChaosClient {
   #coldClient: Cache | undefined
   #changing: Promise<void> | undefined
 
-  async connect(settings: ClientSettings): Promise<{ read: ReadMode }> {
+  async connect(settings: ClientSettings): Promise<null> {
     this.#settings = settings
     const connect = await connectOf(settings.build)
     this.#watch = await TopologyWatch.open(settings.addresses)
@@ -62,41 +60,37 @@ class ChaosClient {
       timeout: settings.timeoutMs,
       connectTimeout: 20_000,
       name: `chaos-${settings.client}`,
-      // Every second client uses a near cache, if the build supports near caches.
-      ...(supportsCoherentRegions(settings.build) && settings.client % 2 === 0 ? { nearCache: true } : {}),
+      // Every second client uses a near cache.
+      nearCache: settings.client % 2 === 0,
     })
-    this.#read = await this.#bestRead()
-    return { read: this.#read }
+    return null
   }
 
   async run(settings: WorkloadSettings): Promise<null> {
-    const { build, client, seed } = this.#require(this.#settings)
+    const { client, seed } = this.#require(this.#settings)
     const cache = this.#require(this.#cache)
     const file = createWriteStream(settings.historyFile)
     const recorder = new HistoryRecorder(nowNs, (operation) => file.write(`${historyLine(operation)}\n`))
     const workload = new CheckedWorkload(cache, recorder, settings, {
       client,
       seed,
-      read: this.#read,
-      coherent: supportsCoherentRegions(build) ? cache.region(COHERENT_REGION) : undefined,
+      coherent: cache.region(COHERENT_REGION),
     })
-    this.#ledger = new Ledger(cache, client, seed, this.#read)
+    this.#ledger = new Ledger(cache, client, seed)
     const loop = new OpenLoop(2 * settings.ledgerRate, this.#ledger.next)
     const locks = new LockWorkload(cache, recorder, settings, client, seed)
     workload.start()
     locks.start()
     this.#run = { workload, locks, loop, recorder, file }
-    // Check that overlapping calls take effect in order. The check is skipped for earlier releases, which do not
-    // guarantee that order.
-    if (existsSync(join(build, 'dist', 'client', 'order')))
-      this.#overlapping = new OverlappingCalls({
-        name: String(client),
-        cache,
-        random: new SeededRandom(seed + client),
-        sizes: OVERLAPPING_SIZES,
-        sleep,
-        violation: (_, what) => this.#outOfOrder.push(what),
-      }).run(() => this.#run === undefined)
+    // Check that overlapping calls take effect in order.
+    this.#overlapping = new OverlappingCalls({
+      name: String(client),
+      cache,
+      random: new SeededRandom(seed + client),
+      sizes: OVERLAPPING_SIZES,
+      sleep,
+      violation: (_, what) => this.#outOfOrder.push(what),
+    }).run(() => this.#run === undefined)
     return null
   }
 
@@ -167,17 +161,6 @@ class ChaosClient {
   async close(): Promise<null> {
     await Promise.all([this.#cache?.close(), this.#watch?.close()])
     return null
-  }
-
-  async #bestRead(): Promise<ReadMode> {
-    try {
-      await this.#require(this.#cache).get('which-read', { read: 'linearizable' as 'primary' })
-      return 'linearizable'
-    } catch (error) {
-      const code = codeOf(error)
-      if (code === 'UNSUPPORTED' || code === 'INVALID_ARGUMENT') return 'primary'
-      throw error
-    }
   }
 
   #require<T>(part: T | undefined): T {

@@ -30,12 +30,10 @@ export class HotKeys {
   readonly #count: number
   readonly #periodNs: number
   readonly #startNs: number
-  readonly #hasCoherent: boolean
   #period = -1
   #keys: HotKey[] = []
 
-  constructor(count: number, periodMs: number, startNs: number, hasCoherent: boolean) {
-    this.#hasCoherent = hasCoherent
+  constructor(count: number, periodMs: number, startNs: number) {
     this.#count = count
     this.#periodNs = periodMs * 1e6
     this.#startNs = startNs
@@ -53,7 +51,7 @@ export class HotKeys {
     this.#period = period
     this.#keys = Array.from({ length: this.#count }, (_, at): HotKey => {
       const kind = at % COUNTER_EVERY === COUNTER_EVERY - 1 ? 'counter' : 'value'
-      const isCoherent = this.#hasCoherent && at % 2 === 0
+      const isCoherent = at % 2 === 0
       return { key: `hot-${period}-${at}`, kind, isCoherent, unknowns: 0, version: undefined }
     })
   }

@@ -10,7 +10,7 @@ import type { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type Random, SeededRandom } from '../../../src/kernel/random.ts'
 import { codeOf } from '../../harness/dist.ts'
 import type { CallOutcome, OpenLoopCall } from '../../harness/open-loop.ts'
-import type { LedgerCounts, LedgerVerdict, ReadMode } from './messages.ts'
+import type { LedgerCounts, LedgerVerdict } from './messages.ts'
 
 const BATCH = 100
 const READ_ATTEMPTS = 10
@@ -20,7 +20,6 @@ export class Ledger {
   readonly #cache: Cache
   readonly #random: Random
   readonly #client: number
-  readonly #read: ReadMode
   readonly #acknowledged: number[] = []
   readonly #staleReads: string[] = []
   #written = 0
@@ -28,10 +27,9 @@ export class Ledger {
   #unknown = 0
   #refused = 0
 
-  constructor(cache: Cache, client: number, seed: number, read: ReadMode) {
+  constructor(cache: Cache, client: number, seed: number) {
     this.#cache = cache
     this.#client = client
-    this.#read = read
     this.#random = new SeededRandom(seed + 7919 * (client + 1))
   }
 
@@ -68,7 +66,7 @@ export class Ledger {
   async #readAll(keys: readonly string[]): Promise<readonly unknown[] | undefined> {
     for (let attempt = 0; attempt < READ_ATTEMPTS; attempt++) {
       try {
-        return await this.#cache.mget(keys, { read: this.#read as 'primary' })
+        return await this.#cache.mget(keys, { read: 'linearizable' })
       } catch {
         await sleep(500)
       }
@@ -99,7 +97,7 @@ export class Ledger {
     ] as number
     const key = this.#key(number)
     try {
-      const value = await this.#cache.get(key, { read: this.#read as 'primary' })
+      const value = await this.#cache.get(key, { read: 'linearizable' })
       if (value !== number && this.#staleReads.length < STALE_KEPT)
         this.#staleReads.push(`${key}: ${JSON.stringify(value)} instead of ${number}`)
       return 'ok'

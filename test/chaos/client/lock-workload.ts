@@ -51,8 +51,6 @@ export class LockWorkload {
   }
 
   start(): void {
-    // Skip this workload on earlier releases, which have no locks.
-    if (typeof this.#cache.lock !== 'function') return
     this.#workers = Array.from({ length: WORKERS }, (_, i) => this.#work(i))
   }
 

@@ -30,12 +30,6 @@ export interface WorkloadSettings {
   readonly ledgerRate: number
 }
 
-/**
- * The read mode of the workloads. Reads are linearizable if the client supports that mode, and otherwise go to the
- * primaries.
- */
-export type ReadMode = 'linearizable' | 'primary'
-
 export interface WorkloadResult {
   readonly operations: number
   /** The number of locks that the client has acquired. */
@@ -68,7 +62,7 @@ export interface LedgerVerdict {
 
 /** Maps each method of a client process to the types of its parameters and result. */
 export interface ClientMethods {
-  connect: { params: ClientSettings; result: { read: ReadMode } }
+  connect: { params: ClientSettings; result: null }
   run: { params: WorkloadSettings; result: null }
   stop: { params: null; result: WorkloadResult }
   writeCold: { params: null; result: null }

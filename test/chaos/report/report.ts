@@ -24,7 +24,6 @@ export interface RunRecord {
   readonly nodes: number
   readonly seconds: number
   readonly network: string
-  readonly read: string
   readonly safety: string
   readonly faults: readonly FaultRecord[]
   /** Maps the name of each skipped fault to the reason for skipping it. */
@@ -57,7 +56,6 @@ export interface ChaosReport {
   readonly nodes: number
   readonly seconds: number
   readonly network: string
-  readonly read: string
   readonly safety: string
   readonly operations: {
     readonly checked: number
@@ -132,7 +130,6 @@ export function makeReport(run: RunRecord): ChaosReport {
     nodes: run.nodes,
     seconds: run.seconds,
     network: run.network,
-    read: run.read,
     safety: run.safety,
     operations: {
       checked: sum(run.clients.map((client) => client.operations)),
@@ -178,7 +175,7 @@ function failuresOf(report: Omit<ChaosReport, 'passed' | 'failures'>, run: RunRe
   if (history.operations === 0) failures.push('nothing was checked: the history is empty')
   if (ledger.lost > 0) failures.push(`${ledger.lost} acknowledged writes are lost`)
   if (ledger.unread > 0) failures.push(`${ledger.unread} acknowledged writes could not be read in the end`)
-  if (run.read === 'linearizable' && ledger.staleReads > 0)
+  if (ledger.staleReads > 0)
     failures.push(`${ledger.staleReads} linearizable reads did not show what had been acknowledged before`)
   if (outsideFaults.unknownShare > UNKNOWN_SHARE_MAX)
     failures.push(`${percent(outsideFaults.unknownShare)} unknown outcomes outside faults`)
@@ -216,7 +213,7 @@ export function renderReport(report: ChaosReport): string {
     'stalled',
   ]
   return [
-    `seed ${report.seed}, ${report.nodes} nodes, ${report.seconds.toFixed(0)} s; ${report.network}; reads: ${report.read}`,
+    `seed ${report.seed}, ${report.nodes} nodes, ${report.seconds.toFixed(0)} s; ${report.network}`,
     `whole: ${report.safety}`,
     '',
     ...table([head, ...rows]),
@@ -227,7 +224,7 @@ export function renderReport(report: ChaosReport): string {
     `outside faults: ${outsideFaults.calls} calls, ${outsideFaults.errors} errors, ${outsideFaults.unknown} unknown (${percent(outsideFaults.unknownShare)}); p50 ${outsideFaults.p50Ms.toFixed(2)} ms, p99 ${outsideFaults.p99Ms.toFixed(2)} ms`,
     `ledger: ${ledger.acknowledged} acknowledged writes, ${ledger.lost} lost, ${ledger.unread} unread in the end, ${ledger.staleReads} stale reads`,
     ...ledger.examples.map((example) => `  ${example}`),
-    `history: ${history.verdict} (${history.rule}); ${history.operations} operations on ${history.keys} keys, ${history.steps} steps; stale reads: ${history.staleReads}`,
+    `history: ${history.verdict}; ${history.operations} operations on ${history.keys} keys, ${history.steps} steps; stale reads: ${history.staleReads}`,
     ...history.violations,
     '',
     report.passed ? 'PASSED' : ['FAILED', ...report.failures.map((failure) => `  ${failure}`)].join('\n'),

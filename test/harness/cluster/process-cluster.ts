@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { stringify } from 'yaml'
 import type { Network } from '../network/network.ts'
 import { ClusterNode } from './cluster-node.ts'
-import { COHERENT_REGION, supportsCoherentRegions } from './coherent-region.ts'
+import { COHERENT_REGION } from './coherent-region.ts'
 import { ShiftedClock } from './false-clock.ts'
 import { SmallDisk } from './small-disk.ts'
 
@@ -143,7 +143,7 @@ function clusterFile(
   listed: readonly string[],
   ids: readonly string[],
   dataDirs: readonly string[],
-  { build, network, partitions, regions, memoryLimit = '512mb', snapshots, backup }: ProcessClusterOptions,
+  { network, partitions, regions, memoryLimit = '512mb', snapshots, backup }: ProcessClusterOptions,
 ): object {
   return {
     name: 'harness',
@@ -156,9 +156,7 @@ function clusterFile(
     })),
     replication: { partitions, backlog: '16mb' },
     memory: { limit: memoryLimit },
-    ...(supportsCoherentRegions(build)
-      ? { regions: { [COHERENT_REGION]: { coherent: true }, ...regions } }
-      : {}),
+    regions: { [COHERENT_REGION]: { coherent: true }, ...regions },
     ...(snapshots === undefined ? {} : { snapshots }),
     ...(backup === undefined ? {} : { backup: backupSection(backup) }),
     log: { level: 'info' },

@@ -22,34 +22,28 @@ const stale = history(
 )
 
 describe('the consistency check of an operation history', () => {
-  it('counts a read of an overwritten value as a violation in the read mode `linearizable`', () => {
-    expect(judge(stale, 'linearizable')).toMatchObject({ verdict: 'violation', staleReads: 1 })
+  it('counts a read of an overwritten value as a violation', () => {
+    expect(judge(stale)).toMatchObject({ verdict: 'violation', staleReads: 1 })
   })
 
-  it('allows stale reads in the read mode `primary`', () => {
-    expect(judge(stale, 'primary').verdict).toBe('linearizable')
-  })
-
-  it('reports a violation when a `primary` read returns a value that no client had written yet', () => {
+  it('reports a violation when a read returns a value that no client had written yet', () => {
     const invented = history(
       { op: 'set', input: { value: 'a' }, output: {}, at: 0 },
       { op: 'get', input: {}, output: { value: 'z' }, at: 20 },
     )
-    expect(judge(invented, 'primary').verdict).toBe('violation')
+    expect(judge(invented).verdict).toBe('violation')
     const early = history(
       { op: 'get', input: {}, output: { value: 'a' }, at: 0 },
       { op: 'set', input: { value: 'a' }, output: {}, at: 20 },
     )
-    expect(judge(early, 'primary').verdict).toBe('violation')
+    expect(judge(early).verdict).toBe('violation')
   })
 
-  it('requires writes to be linearizable in both read modes', () => {
+  it('requires writes to be linearizable', () => {
     const twice = history(
       { op: 'set', input: { value: 'a', when: 'absent' }, output: { applied: true }, at: 0 },
       { op: 'set', input: { value: 'b', when: 'absent' }, output: { applied: true }, at: 10 },
     )
-    for (const read of ['primary', 'linearizable'] as const) {
-      expect(judge(twice, read).verdict).toBe('violation')
-    }
+    expect(judge(twice).verdict).toBe('violation')
   })
 })
