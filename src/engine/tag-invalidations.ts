@@ -134,8 +134,8 @@ export class TagInvalidations {
   }
 
   /**
-   * Serializes the invalidations. The end times of stale periods come last, so that an older release, which does not
-   * know these times, can still read everything before them. The caller must append nothing more to `w`.
+   * Serializes the invalidations. The end times of stale periods come last, and the stored data of earlier releases
+   * lacks them. The caller must append nothing more to `w`.
    */
   write(w: ByteWriter): void {
     const clears = this.clears.map(({ regionId, prefix, sequence }) => {

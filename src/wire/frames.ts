@@ -82,10 +82,7 @@ export const FrameType = {
   stage: 0x23,
   stageDrop: 0x24,
   peerProof: 0x25,
-  /**
-   * Nodes exchange the logical timestamps of tag invalidations with this frame and `heldInvalidationStamps`. Both are
-   * used from feature level 7 on.
-   */
+  /** Nodes exchange the logical timestamps of tag invalidations with this frame and `heldInvalidationStamps`. */
   invalidationStamps: 0x26,
   ask: 0x28,
   fetchTail: 0x29,
@@ -96,7 +93,7 @@ export const FrameType = {
   compare: 0x2e,
   silence: 0x2f,
   verify: 0x20,
-  /** Carries the medium-sized value of a log record. Used from feature level 8 on. */
+  /** Carries the medium-sized value of a log record. */
   recordValue: 0x3a,
   tunnelCaller: 0x3b,
   uses: 0x3c,

@@ -83,8 +83,8 @@ export function withAdvancedCursor(
 const ADDRESSEE = 2 ** 32
 
 /**
- * Addresses a resent entry to the given sites only, by appending a dummy cursor for each site (X16). An older release
- * ignores these cursors, because their position is START, and simply stores the entry.
+ * Addresses a resent entry to the given sites only, by appending a dummy cursor for each site (X16). Comparisons of
+ * cursors ignore the dummies, because their position is START.
  */
 export function withRecipients(seen: readonly Cursor[], sites: readonly number[]): readonly Cursor[] {
   return sites.length === 0 ? seen : [...seen, ...sites.map((site) => ({ ...START, site: ADDRESSEE + site }))]
@@ -302,8 +302,8 @@ export function removal(kind: ChangeKind, name: Uint8Array, position: Position, 
 
 /**
  * Creates a change that removes a key without revealing it, for keys that the synchronizer is not allowed to see (X14).
- * The change is encoded as a clear of the whole partition, plus a hash of the key. An older release ignores the hash,
- * and so removes too much, but never too little.
+ * The change is encoded as a clear of the whole partition, plus a hash of the key. A reader that ignores the hash
+ * removes too much, but never too little.
  */
 export function unnamedRemoval(key: Uint8Array, position: Position): SiteChange {
   return { ...removal('clear', new Uint8Array(0), position), expiresAtMs: digestOf(key) }

@@ -132,7 +132,7 @@ describe('live peers behind a proxy', () => {
     },
   )
 
-  it("a stream stays open if the peer runs an earlier release without ringcache's ping frames", async () => {
+  it("a stream stays open if the peer does not announce ringcache's ping frames", async () => {
     proxy.droppedHeader = PINGS_HEADER
     const { near, far, toNode, toDialler } = await open()
     const before = [toNode.bytes, toDialler.bytes]

@@ -64,9 +64,6 @@ export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; res
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (!this.#process.isRunning) return
-    // Disconnect before killing the child. Otherwise Node.js 20 polls an IPC channel with advanced serialization
-    // forever.
-    this.#process.child.disconnect()
     await this.#process.end('SIGKILL')
   }
 

@@ -1,6 +1,6 @@
 /**
  * Carries an Exchange stream on node:http2. This class serves peers that cannot use ringcache's own HTTP/2
- * implementation (direct/): proxies, clients in other languages and earlier releases.
+ * implementation (direct/): proxies and clients in other languages.
  */
 
 import type { Http2Stream } from 'node:http2'

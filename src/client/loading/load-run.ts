@@ -332,7 +332,7 @@ export class LoadRun {
     return setMutation(this.#core, region, key, value, setOptions, this.#core.settings, token)
   }
 
-  /** Removes the old entry after the loader found nothing. Returns false on failure, for example on an older node. */
+  /** Removes the old entry after the loader found nothing. Returns false on failure. */
   async #remove(): Promise<boolean> {
     const { token, settings } = this.#request
     try {

@@ -145,8 +145,8 @@ async function sendNow(
 }
 
 /**
- * The fallback if nodes refuse the request for many partitions. That happens below feature level 7, and if the region
- * is replicated to other sites and this client does not know that yet.
+ * The fallback if nodes refuse the request for many partitions. That happens if the region is replicated to other
+ * sites and this client does not know that yet.
  */
 async function sendToEachPartition(
   calls: RegionCalls,

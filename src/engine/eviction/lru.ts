@@ -9,9 +9,9 @@ import type { IsUsefulVictim } from './policy.ts'
  * When this node becomes primary of a partition, it merges the inherited entries with its own by the time of their last
  * use.
  *
- * There is one exception. A follower that is short of memory needs this node to evict from the partitions that the
- * follower holds. If the normal victim is outside those partitions, an older inherited entry from within them is
- * evicted instead. Otherwise the follower might gain no memory until all other partitions were empty.
+ * Those times are rounded, and in doubt the node's own entry is evicted first. There is one exception. A follower that
+ * is short of memory needs this node to evict from the partitions that the follower holds. If the own entry is outside
+ * those partitions, an inherited entry from within them is evicted instead, if its time is earlier.
  */
 export class LruPolicy extends FifoPolicy {
   /** The last entry of `list` that has not been used since the takeover, or NIL if there is none. */

@@ -20,7 +20,7 @@ import type { KafkaOptions } from './options.ts'
  */
 export interface Place {
   readonly key: Buffer
-  /** The message key of shortened heartbeats (repeats). Earlier releases skip messages with this key. */
+  /** The message key of shortened heartbeats (repeats). */
   readonly repeatKey: Buffer
   /** The hash of `key`. The partition is this hash modulo the topic's partition count. */
   readonly hash: number

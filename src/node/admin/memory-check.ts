@@ -27,8 +27,8 @@ export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, 
     .map(([node, report]) => memoryOf(topology, node, report))
     .filter(({ copies }) => copies > 0)
   const isFilled = nodes.some((node) => fillRatioOf(node) > FILLED_SHARE)
-  const hasAllRegions = topology.partitions.every(({ primary }) => reports.get(primary)?.regions)
-  const regionFills = hasAllRegions ? nodes.flatMap(({ regions = [] }) => regions) : []
+  const hasAllRegions = topology.partitions.every(({ primary }) => reports.has(primary))
+  const regionFills = hasAllRegions ? nodes.flatMap(({ regions }) => regions) : []
   return [
     ...checkBudgets(nodes),
     ...checkRegionFills(topology.regions, regionFills),

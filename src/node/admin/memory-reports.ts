@@ -15,8 +15,7 @@ export interface MemoryReport {
   readonly heldBytes: number
   /** The part of `heldBytes` in partitions of which the node is primary. */
   readonly primaryBytes: number
-  /** Nodes of releases before 1.3 do not report their regions. */
-  readonly regions?: readonly RegionFill[]
+  readonly regions: readonly RegionFill[]
 }
 
 const isFill = is.recordOf({
@@ -33,7 +32,7 @@ const MEMORY_TOPIC: Topic<object, MemoryReport> = {
     roomBytes: is.integer,
     heldBytes: is.integer,
     primaryBytes: is.integer,
-    regions: is.optional(is.listOf(isFill)),
+    regions: is.listOf(isFill),
   },
 }
 const TIMEOUT_MS = 1000

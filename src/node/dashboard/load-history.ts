@@ -13,7 +13,8 @@ export interface RegionCounts extends Omit<RegionLoad, 'p99Ms'> {
 }
 
 /**
- * A `RegionLoad` as an array in the order of FIELDS, which halves its size in calls. Older releases send fewer fields.
+ * A `RegionLoad` as an array in the order of FIELDS, which halves its size in calls. The array is empty for a region
+ * without a history.
  */
 export type PackedLoad = readonly number[]
 
@@ -111,10 +112,10 @@ export function unpackLoad([
   return { hits, misses, writes, evictions, p99Ms, bytes, errors, nearHits, nearAbsent }
 }
 
-/** Adds loads up, and takes the highest `p99Ms`. Fields that older releases do not send count as 0. */
-export function sumLoads(loads: readonly Partial<RegionLoad>[]): RegionLoad {
+/** Adds loads up, and takes the highest `p99Ms`. */
+export function sumLoads(loads: readonly RegionLoad[]): RegionLoad {
   const combined = (field: keyof RegionLoad): number =>
-    loads.reduce((sum, { [field]: value = 0 }) => (field === 'p99Ms' ? Math.max(sum, value) : sum + value), 0)
+    loads.reduce((sum, { [field]: value }) => (field === 'p99Ms' ? Math.max(sum, value) : sum + value), 0)
   return unpackLoad(FIELDS.map(combined))
 }
 

@@ -145,7 +145,7 @@ export class Transaction {
   #write(group: Atomic<Value>, key: string, item: Item, entry: Item['entry']): void {
     if (entry !== undefined && item.entry === entry) {
       // If a counter has changed, write the difference as an increment instead of setting the new value. An increment
-      // preserves the exact expiry, even on nodes that run an older release.
+      // preserves the exact expiry.
       const by =
         typeof item.value === 'number' && typeof entry.value === 'number'
           ? item.value - entry.value

@@ -131,8 +131,7 @@ export class EpochFence {
       )
       return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
     }
-    // A primary asks when frames may have been lost, so the learner ends its sync attempt. It cannot leave that to the
-    // primary, because earlier releases would continue the attempt (R145).
+    // A primary asks when frames may have been lost, so the learner ends its sync attempt (R145).
     if (replica.state.kind === 'learner') replica.state.learner.interrupt()
     const digest = foldDigest(this.#parts.engine.digest(replica.partition))
     return {

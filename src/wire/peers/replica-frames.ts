@@ -280,7 +280,7 @@ export function writeSyncEnd(
   CONTENT_SUMMARY.write(w, content)
 }
 
-/** Decodes the fields of a SYNC_END frame that follow its `SyncName`. What release 1.3 appends is ignored. */
+/** Decodes the fields of a SYNC_END frame that follow its `SyncName`. Further bytes are ignored. */
 export function decodeSyncEnd(r: ByteReader): SyncEnd {
   const lastSequence = r.uint48()
   const content = r.remaining > 0 ? CONTENT_SUMMARY.read(r) : undefined

@@ -87,7 +87,7 @@ export interface NodeRow extends NodeViewMessage {
   readonly incomplete: number
   readonly blocked: number
   readonly silence: Silence | undefined
-  /** The node's load, or undefined if the node does not answer, is starting, or runs an older release. */
+  /** The node's load, or undefined if the node does not answer or is starting. */
   readonly load: NodeLoad | undefined
   /** The node's release version, or undefined if the node does not answer. */
   readonly version: string | undefined

@@ -48,9 +48,9 @@ describe('the load history of a node', () => {
     expect(hitsOf(history)).toEqual([20])
   })
 
-  it('sums load figures even if an older release reports no error count', () => {
-    const { errors: _, ...older } = unpackLoad([1, 2, 3, 4, 5, 6])
-    expect(sumLoads([older, unpackLoad([1, 2, 3, 4, 5, 6, 7])])).toEqual(unpackLoad([2, 4, 6, 8, 5, 12, 7]))
+  it('sums load figures, except that it takes the highest p99', () => {
+    const load = unpackLoad([1, 2, 3, 4, 5, 6, 7])
+    expect(sumLoads([load, { ...load, p99Ms: 1 }])).toEqual(unpackLoad([2, 4, 6, 8, 5, 12, 14]))
   })
 
   it('computes the p99 from the calls of the latest interval only', () => {

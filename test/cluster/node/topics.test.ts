@@ -51,7 +51,6 @@ const SAMPLES: Record<string, readonly [requests: object[], replies: object[]]> 
   ],
   cleanup: [[cleanup, { ...cleanup, state: scan }], [{ isDone: false, state: scan }]],
   compact: [[compact, { ...compact, state: log }], [{ isDone: true, state: log }]],
-  // Release 1.4 adds `proxies`.
   condition: [
     [{ probe: true }],
     [
@@ -84,8 +83,7 @@ const SAMPLES: Record<string, readonly [requests: object[], replies: object[]]> 
   lastStop: [[{}], [{}, { incarnation: 'i', snapshotMs: 1 }]],
   'leases.recalled': [[{ partitions: [[3, 2]] }], [{}]],
   links: [[{}], [{ reached: ['i'] }]],
-  // Release 1.3 adds `regions`.
-  memory: [[{}], [memory, { ...memory, regions: [fill, { ...fill, hashTag: 't' }] }]],
+  memory: [[{}], [{ ...memory, regions: [fill, { ...fill, hashTag: 't' }] }]],
   progress: [[{ job: 'backup' }], [{}, { progress: { done: 1, total: 3, text: 'a' } }]],
   reach: [[{}], [{ isBusy: false }]],
   'reach.other': [[{ nodeId: 'a' }], [{ isReached: true }]],
@@ -93,7 +91,6 @@ const SAMPLES: Record<string, readonly [requests: object[], replies: object[]]> 
   'recovery.prepare': [[plan, { ...plan, settings: 'AA==' }], [{}]],
   'recovery.survey': [[{ epoch: 4, from: 0 }], [survey, { ...survey, settings: 'AA==' }]],
   'replicas.compare': [[{ nodeId: 'a' }], [{}]],
-  // Release 1.0 adds `keptNodeId`.
   'replicas.differences': [
     [{}],
     [{ differences: [difference, { ...difference, foundBy: 'later', keptNodeId: 'a' }] }],
@@ -104,7 +101,6 @@ const SAMPLES: Record<string, readonly [requests: object[], replies: object[]]> 
   ],
   'snapshots.loading': [[{}], [{}]],
   'snapshots.offer': [[{ incarnation: 'i', partitions: [[3, 1024]] }], [{ taken: [3] }]],
-  // Releases before 1.0 send only `isStopping`.
   'snapshots.stopping': [
     [{}, { nodeId: 'a', incarnation: 'i', heirs: [[3, 1]] }],
     [{ isStopping: true, incarnation: 'i' }],
@@ -175,7 +171,7 @@ describe('the topics of calls between nodes', () => {
     expect([...topics.keys()].sort()).toEqual(Object.keys(SAMPLES).sort())
   })
 
-  it.each(CASES)('accept the $title of each release, also with unknown fields', ({ samples, shape }) => {
+  it.each(CASES)('accept the $title of both releases, also with unknown fields', ({ samples, shape }) => {
     for (const sample of samples) {
       expect(refused(shape(), sample)).toBeUndefined()
       expect(refused(shape(), { ...sample, later: [1] })).toBeUndefined()

@@ -65,10 +65,8 @@ export async function openCache(
 /** Runs an example and returns its top-level variables and functions, and its `cache`. */
 export async function run<Variables>({ code }: Example, standIns: object): Promise<Variables> {
   const asserting = code.replace(/^(.+?) \/\/ => (.+)$/gm, 'expect($1).toEqual($2)')
-  // Compile to ES2022, because older Node.js versions do not support `await using`.
   const { code: outputText } = await transform(asserting.replace(/^import .*$/gm, ''), {
     loader: 'ts',
-    target: 'es2022',
   })
   const declared = [...code.matchAll(/^(?:const|(?:async )?function) (\w+)/gm)].map(([, name]) => name)
   const builtIns = { serialize: v8.serialize, deserialize: v8.deserialize, createServer, once }

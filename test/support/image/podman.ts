@@ -20,11 +20,8 @@ import { basename, join } from 'node:path'
 import { Recorded, THIS_BUILD } from '../../harness/processes.ts'
 
 const DEBIAN = join(THIS_BUILD, '.ringcache/services/bookworm.tar')
-/** The release of Node.js in each base image that the Dockerfile of this or an earlier release names. */
-const NODE_RELEASES: Readonly<Record<string, string>> = {
-  'node:24-bookworm-slim': '24.24.0',
-  'node:26-bookworm-slim': '26.15.1',
-}
+/** The release of Node.js in each base image that the Dockerfile of this or the previous release names. */
+const NODE_RELEASES: Readonly<Record<string, string>> = { 'node:26-bookworm-slim': '26.15.1' }
 /** The path at which the user's npm settings are mounted during the image build. */
 const NPM_SETTINGS = '/etc/npmrc'
 /**

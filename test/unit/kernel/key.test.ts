@@ -54,12 +54,10 @@ describe('a key', () => {
   })
 
   it('is refused if and only if it is not well-formed Unicode', async () => {
-    // Checks with a round trip through TextDecoder, because the types for Node.js 20 lack String.isWellFormed.
-    const wellFormed = (key: string): boolean => new TextDecoder().decode(utf8.encode(key)) === key
     await fc.assert(
       fc.property(fc.array(fc.integer({ min: 0xd700, max: 0xe0ff }), { maxLength: 8 }), (units) => {
         const key = String.fromCharCode(...units)
-        expect(encoded(key) !== undefined).toBe(wellFormed(key))
+        expect(encoded(key) !== undefined).toBe(key.isWellFormed())
       }),
       { numRuns: 2000 },
     )

@@ -7,7 +7,7 @@
  *     dialler   the acknowledgement, HEADERS with the path of the service, and DATA
  *     node      the acknowledgement, HEADERS with the status 200, and DATA
  *
- * A proxy or a node of an earlier release answers with different SETTINGS. The dialler then abandons the connection and
+ * A proxy answers with different SETTINGS. The dialler then abandons the connection and
  * reconnects with node:http2. It has not sent a request at that point, so no operation can run twice.
  */
 

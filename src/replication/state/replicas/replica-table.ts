@@ -15,7 +15,7 @@ export class ReplicaTable implements ReplicaObserver {
   readonly time: LogFrameClock
   /**
    * Learners whose partition clocks may be behind, because only the first frame of their sync (SYNC_BEGIN) has set
-   * them. In that frame, older releases send the time of the last record instead of the present time.
+   * them, and that frame may have been delayed.
    */
   readonly learnersWithLateClocks: Set<Replica> = new Set()
   readonly #regions: RegionTable
