@@ -75,6 +75,10 @@ export const RULES = [
   'lease-ends-early',
   /** A primary without followers answers only while in contact with a majority of the voters (R23, R26). */
   'lone-primary-needs-voters',
+  /** A default read needs the primary's lease, or a confirmation that the node is still primary (R180). */
+  'default-read-under-lease',
+  /** A primary gives up the lease that a node has granted when the stream to that node breaks (R181). */
+  'broken-stream-ends-lease',
   /**
    * A partition's new in-sync set must overlap every quorum that may have acknowledged a write. This includes the
    * quorums of previous in-sync sets, until their writes are known to have reached the current set (R28).

@@ -59,7 +59,10 @@ export class FollowerAnswers {
   onStreamOpened(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     const sender = this.#parts.shipping.peer(node)
     this.#parts.memoryQuotas.remove(node)
-    if (sender !== undefined) this.#reportProgress(sender.start(stream, positions))
+    if (sender === undefined) return
+    this.#reportProgress(sender.start(stream, positions))
+    // The lease has ended with the previous stream (R181), and waiting reads should not need the next heartbeat.
+    if (this.#parts.reads.waiting > 0) sender.probe()
   }
 
   onAck(node: NodeIndex, ack: Ack): void {

@@ -56,6 +56,7 @@ import { EntryRoom } from './memory/entry-room.ts'
 import { MemoryQuotas } from './memory/memory-quotas.ts'
 import { AtomicGroup, type Uncompress } from './primary/atomic-group.ts'
 import { ClearSteps } from './primary/clear-steps.ts'
+import { DefaultReads } from './primary/default-reads.ts'
 import { ExpiryAndEviction } from './primary/expiry-and-eviction.ts'
 import type { PrimaryPorts } from './primary/feature-writes.ts'
 import { LinearizableReads } from './primary/linearizable-reads.ts'
@@ -154,6 +155,7 @@ export class Replicator {
   /** Sends the log to the other nodes. */
   readonly shipping: LogShipping
   readonly reads: LinearizableReads
+  readonly defaultReads: DefaultReads
   /** Expires and evicts entries of the partitions that this node leads. */
   readonly expiryAndEviction: ExpiryAndEviction
   /** Divides this node's memory for entries into quotas for the primaries. */
@@ -327,6 +329,7 @@ export class Replicator {
     this.primary = new Primary(primaryParts)
     this.stages = new WriteStages(largeValuesOut, log, shipping)
     this.reads = reads
+    this.defaultReads = new DefaultReads(reads, selfFencing, brokenRules)
     this.expiryAndEviction = expiryAndEviction
     this.#clearSteps = clearSteps
 
@@ -470,6 +473,7 @@ export class Replicator {
       )
     this.#engine.recordsTtls = isSupported(topology, 'ownTtls')
     this.shipping.adopt(previous, topology, self)
+    this.reads.reviewVoters()
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.
       if (record === previous?.partitions[partition] && !hasNewIndex) return
@@ -539,11 +543,13 @@ export class Replicator {
   peerLinked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     this.#idleness.recordActivity()
     this.#followerAnswers.onStreamOpened(node, stream, positions)
+    this.reads.reviewVoters()
   }
 
   peerLost(node: NodeIndex): void {
     this.#idleness.recordActivity()
     this.shipping.peer(node)?.stop()
+    this.reads.onStreamLost()
     this.#memoryQuotas.remove(node)
   }
 

@@ -3,8 +3,8 @@
  * write to the primary. Most reads are answered at once, and writes when they are durable. An `Outcome` holds a result
  * that has to wait.
  *
- * A strongly consistent read waits for an assurance that this node is still primary: its lease, or a confirmation round
- * with a quorum. In a coherent region, a read also waits until all clients have dropped the key's previous value.
+ * A default or strongly consistent read waits for an assurance that this node is still primary: its lease, or a
+ * confirmation round. In a coherent region, a read also waits until all clients have dropped the key's previous value.
  *
  * A read can name tags, and then ignores an entry that was written before one of them was invalidated. The Lamport
  * timestamp of a tag's invalidation is called its invalidation stamp.
@@ -25,7 +25,7 @@ import { Outcome } from '../replication/state/clients/outcome.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import { specOf } from '../wire/operation-specs.ts'
-import { Flag, Opcode, type Operation, ReadCode } from '../wire/operations.ts'
+import { Flag, Opcode, type Operation } from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
 import { EntryLookup } from './entry-lookup.ts'
 import type { PlanePorts, ReadCopies } from './feature-ports.ts'
@@ -73,7 +73,7 @@ export class Dispatcher {
     checkKey(op, limits.keyBytesMax)
     const replica = this.replicas.replicaForRead(op, body)
     const isCoherent = this.replicas.isCoherent(op)
-    if (!isCoherent && this.#lacksAssurance(op, replica)) {
+    if (!isCoherent && this.#lacksAssurance(op, replica, context.nowMs)) {
       this.#readAndDeferAnswer(replica, context)
       return
     }
@@ -81,7 +81,8 @@ export class Dispatcher {
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.lookup.findVisible(replica, op, body, hash, nowMs)
     const mustWaitForCoherence =
-      isCoherent && (!this.canAnswerCoherently(replica, hash, entry) || this.#lacksAssurance(op, replica))
+      isCoherent &&
+      (!this.canAnswerCoherently(replica, hash, entry) || this.#lacksAssurance(op, replica, context.nowMs))
     if (mustWaitForCoherence || this.mustConfirmStamp(op)) {
       this.#readAndDeferAnswer(replica, context)
       return
@@ -123,7 +124,7 @@ export class Dispatcher {
         this.#ports.features.clientCopies.foundAbsent(replica.partition, hash)
       isRecorded = session !== undefined && recorded.record(replica, session, op.counter, outcome)
     }
-    this.#sendWhenCurrent(replica, op, outcome)
+    this.#sendWhenCurrent(replica, context, outcome)
     return isRecorded
   }
 
@@ -135,7 +136,7 @@ export class Dispatcher {
     const { engine, limits } = this.#ports
     if (op.keyEnd - op.keyStart > limits.keyBytesMax) return false
     const replica = this.replicas.tryReplicaForRead(op, body)
-    if (replica === undefined || this.#lacksAssurance(op, replica)) return false
+    if (replica === undefined || this.#lacksAssurance(op, replica, monotonicMs)) return false
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.lookup.findVisible(replica, op, body, hash, nowMs)
@@ -226,13 +227,14 @@ export class Dispatcher {
   }
 
   /** Whether the answer needs a proof of being current that is not available yet. */
-  #lacksAssurance(op: Operation, replica: Replica): boolean {
-    if (op.readKind < ReadCode.majority && op.readKind !== ReadCode.region) return false
+  #lacksAssurance(op: Operation, replica: Replica, nowMs: number): boolean {
+    const { reads, defaultReads } = this.#ports.replicator
+    if (this.replicas.isDefaultRead(op)) return !defaultReads.mayAnswer(replica, nowMs)
     const assurance = this.requiredAssurance(op)
-    return assurance !== undefined && !this.#ports.replicator.reads.isCurrent(replica, assurance)
+    return assurance !== undefined && !reads.isCurrent(replica, assurance)
   }
 
-  /** The required proof that the answer is current, if any. */
+  /** The proof that a majority or linearizable read requires. It is undefined for other kinds of read. */
   requiredAssurance(op: Operation): LeadershipProof | undefined {
     const kind = this.replicas.readKind(op)
     return kind === 'linearizable' ? 'round' : kind === 'majority' ? 'lease' : undefined
@@ -244,7 +246,7 @@ export class Dispatcher {
     const hash = this.#ports.engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const outcome = this.#newReadOutcome(replica, hash, context)
     this.#readInto(outcome, replica, hash, context)
-    this.#sendWhenCurrent(replica, op, outcome)
+    this.#sendWhenCurrent(replica, context, outcome)
   }
 
   /** The outcome of a read whose answer may have to wait. @throws CacheError unless this node is the primary */
@@ -291,11 +293,13 @@ export class Dispatcher {
     return entry
   }
 
-  #sendWhenCurrent(replica: Replica, op: Operation, outcome: Outcome): void {
+  #sendWhenCurrent(replica: Replica, { op, nowMs }: OperationContext, outcome: Outcome): void {
+    const { reads, defaultReads } = this.#ports.replicator
     const readAssurance = this.mustConfirmStamp(op) ? 'round' : this.requiredAssurance(op)
     const assurance = readAssurance ?? (this.replicas.isCoherent(op) ? 'lease' : undefined)
-    if (assurance === undefined) outcome.complete()
-    else this.#ports.replicator.reads.admit(replica, outcome, assurance)
+    if (assurance !== undefined) reads.admit(replica, outcome, assurance)
+    else if (this.replicas.isDefaultRead(op)) defaultReads.admit(replica, outcome, nowMs)
+    else outcome.complete()
   }
 
   /** The replica that a write goes to. @throws CacheError when this node is not its primary */

@@ -57,6 +57,11 @@ export class ReplicaAccess {
     return READ_KINDS[op.readKind] ?? this.#replicator.region(op.regionId)?.read ?? 'primary'
   }
 
+  /** Whether the read has the kind `primary` and accepts no stale value. Such a read needs the primary's lease (R180). */
+  isDefaultRead(op: Operation): boolean {
+    return this.readKind(op) === 'primary' && !(op.flags & Flag.allowStale)
+  }
+
   /**
    * Whether the read must agree with all near caches. That applies in a coherent region, except to the kinds of read
    * that a follower may answer.
@@ -118,10 +123,9 @@ export class ReplicaAccess {
   #refusalOfRole(replica: Replica, op: Operation): Refusal | undefined {
     const { selfFencing } = this.#replicator
     const { role } = replica
-    if (role === 'primary' && !selfFencing.mayBeReplaced(replica)) return undefined
-    const kind = this.readKind(op)
     if (role === 'primary')
-      return kind === 'primary' && !(op.flags & Flag.allowStale) ? 'isolated' : undefined
+      return selfFencing.mayBeReplaced(replica) && this.isDefaultRead(op) ? 'isolated' : undefined
+    const kind = this.readKind(op)
     if (kind !== 'replica' && kind !== 'nearest') return 'not-primary'
     return role === 'backup' || role === 'taking-over' ? undefined : 'not-primary'
   }

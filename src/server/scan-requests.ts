@@ -200,14 +200,19 @@ export class ScanRequests {
   }
 
   /** Encodes the page, and returns the function that answers with it. */
-  #seal({ outcome, replica, needsConfirmation, nextHash, count }: Page): () => void {
+  #seal({ op, outcome, replica, needsConfirmation, nextHash, count }: Page): () => void {
     const w = new ByteWriter(16 + this.#keys.length)
     w.varint(nextHash / BUCKET_HASHES)
     w.varint(count)
     w.raw(this.#keys.bytes, 0, this.#keys.length)
     outcome.markReadOnlyAt(replica.lastSequence)
     outcome.payload = w.bytes.subarray(0, w.length)
-    return () =>
-      needsConfirmation ? this.#ports.replicator.reads.admit(replica, outcome) : outcome.complete()
+    const { replicator, clock } = this.#ports
+    return () => {
+      if (needsConfirmation) replicator.reads.admit(replica, outcome)
+      else if (this.#replicas.isDefaultRead(op))
+        replicator.defaultReads.admit(replica, outcome, clock.monotonicMs())
+      else outcome.complete()
+    }
   }
 }

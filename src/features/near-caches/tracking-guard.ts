@@ -43,7 +43,7 @@ export class TrackingGuard {
     if (
       nowMs < this.#leasedUntilMs &&
       this.#trackingStartsAtLastCheck === tracker.partitionsAdded &&
-      !reads.wasSuspended()
+      !reads.wereLeasesCutShort()
     )
       return
     this.#leasedUntilMs = Number.POSITIVE_INFINITY

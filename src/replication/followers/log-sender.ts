@@ -92,6 +92,8 @@ export class LogSender {
   readonly #countsOldEpochAcks: boolean
   /** False only in tests that break a safety rule: a member that refuses the epoch then still grants leases. */
   readonly #refusalEndsLease: boolean
+  /** False only in tests that break R181. */
+  readonly #brokenStreamEndsLease: boolean
   #stream: FrameStream | undefined
   /** Set once the peer has reported its positions. Records are sent only then. */
   #isLinked = false
@@ -116,7 +118,10 @@ export class LogSender {
   lastSentMs = 0
   /** When the first record since the last `flush` was logged, or Infinity if there is none. */
   unflushedSinceMs: number = Number.POSITIVE_INFINITY
-  /** When the newest acknowledged frame was sent. The lease that the peer's ACK grants runs from that time (R20). */
+  /**
+   * When the newest acknowledged frame of the present stream was sent. The lease that the peer's ACK grants runs from
+   * that time (R20), and ends with the stream (R181).
+   */
   grantSentMs: number = Number.NEGATIVE_INFINITY
   /** The number from `FrameStamps` of the newest acknowledged frame. */
   ackedStamp = 0
@@ -141,6 +146,7 @@ export class LogSender {
     this.#refusals = new Refusals(node)
     this.#countsOldEpochAcks = !isRuleEnabled(parts.brokenRules, 'acks-per-epoch')
     this.#refusalEndsLease = isRuleEnabled(parts.brokenRules, 'refusal-ends-lease')
+    this.#brokenStreamEndsLease = isRuleEnabled(parts.brokenRules, 'broken-stream-ends-lease')
     this.#resendsInvalidationStamps = isRuleEnabled(parts.brokenRules, 'marks-resent')
     this.#windowBytes = windowBytes
   }
@@ -215,6 +221,7 @@ export class LogSender {
 
   stop(): void {
     this.#endSkippedHeartbeat()
+    if (this.#brokenStreamEndsLease) this.grantSentMs = Number.NEGATIVE_INFINITY
     this.#stream = undefined
     this.#isLinked = false
     this.#available = false

@@ -12,12 +12,14 @@
  * it. A primary without followers asks the voters instead: if a majority of them knows no later epoch, no other node
  * was made primary.
  *
- * A lease can replace the confirmation round. The answer is then only as reliable as the clocks.
+ * A lease can replace the confirmation round. The answer is then only as reliable as the clocks. A lease ends early when
+ * the streams to its grantors break, because they may then take this node for dead and replace it at once (R181).
  */
 
 import { CacheError } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { WaitingList } from '../../kernel/waiting-list.ts'
+import { majorityOf } from '../../topology/topology.ts'
 import type { FrameStamps } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
@@ -77,8 +79,14 @@ export class LinearizableReads {
   #waitingAnswerCount = 0
   /** The confirmation rounds of requests that concern many partitions. */
   readonly #rounds = new WaitingList<ConfirmationRound>()
-  /** The end of the last suspension that `wasSuspended` reported. */
-  #reportedSuspensionMs = Number.NEGATIVE_INFINITY
+  /** The end of the last suspension of the machine that has ended the leases. */
+  #suspensionEndMs = Number.NEGATIVE_INFINITY
+  /** The time of the last request for which `hasLeaseAt` looked for a suspension. */
+  #suspensionCheckMs = Number.NEGATIVE_INFINITY
+  /** Whether a lease may have ended early since the last call of `wereLeasesCutShort`. */
+  #wereLeasesCutShort = false
+  /** Whether the voters to which this node has no stream are a majority, so that they can replace it unnoticed. */
+  #hasLostVoters = false
   /** The last round that a majority of the voters answered. */
   #lastAnsweredVotersRound = 0
   /**
@@ -92,6 +100,7 @@ export class LinearizableReads {
   readonly #waitsForCommit: boolean
   readonly #confirmsAfterArrival: boolean
   readonly #lonePrimaryNeedsVoters: boolean
+  readonly #brokenStreamEndsLease: boolean
 
   constructor(parts: LinearizableReadsParts) {
     this.#parts = parts
@@ -105,6 +114,7 @@ export class LinearizableReads {
     this.#waitsForCommit = isRuleEnabled(brokenRules, 'read-waits-for-commit')
     this.#confirmsAfterArrival = isRuleEnabled(brokenRules, 'confirm-after-arrival')
     this.#lonePrimaryNeedsVoters = isRuleEnabled(brokenRules, 'lone-primary-needs-voters')
+    this.#brokenStreamEndsLease = isRuleEnabled(brokenRules, 'broken-stream-ends-lease')
   }
 
   get waiting(): number {
@@ -116,12 +126,7 @@ export class LinearizableReads {
     if (replica.role !== 'primary') return false
     if (!this.#needsGrants || !this.#needsLease) return true
     const nowMs = this.#parts.clock.monotonicMs()
-    if (replica.quorum === 1) {
-      return (
-        !this.#lonePrimaryNeedsVoters ||
-        nowMs - this.#parts.cluster.voterContactMs() < LEASE_SHARE * this.#parts.selfFencingAfterMs
-      )
-    }
+    if (replica.quorum === 1) return !this.#lonePrimaryNeedsVoters || nowMs < this.leasedUntilMs(replica)
     const steadySinceMs = this.#suspendDetector.steadySinceMs()
     let grantCount = 1
     for (const member of replica.members) {
@@ -134,11 +139,26 @@ export class LinearizableReads {
     return grantCount >= replica.quorum
   }
 
-  /** The monotonic time until which `hasLease` stays true even if no further lease is granted. */
+  /**
+   * A cheaper `hasLease` for a request that arrived before `nowMs`. It computes the lease only when the last known one
+   * is over, and reads the wall clock once for all requests that share `nowMs`.
+   */
+  hasLeaseAt(replica: Replica, nowMs: number): boolean {
+    if (nowMs !== this.#suspensionCheckMs && replica.members.length > 0) {
+      this.#suspensionCheckMs = nowMs
+      this.#checkSuspension(nowMs)
+    }
+    if (nowMs >= replica.knownLeaseEndMs) replica.knownLeaseEndMs = this.leasedUntilMs(replica)
+    return nowMs < replica.knownLeaseEndMs
+  }
+
+  /** The monotonic time at which the lease ends, unless it is renewed or cut short. */
   leasedUntilMs(replica: Replica): number {
     if (replica.role !== 'primary') return Number.NEGATIVE_INFINITY
-    if (replica.quorum === 1)
+    if (replica.quorum === 1) {
+      if (this.#hasLostVoters) return Number.NEGATIVE_INFINITY
       return this.#parts.cluster.voterContactMs() + LEASE_SHARE * this.#parts.selfFencingAfterMs
+    }
     const steadySinceMs = this.#suspendDetector.steadySinceMs()
     const grantTimesMs: number[] = []
     for (const member of replica.members) {
@@ -149,12 +169,29 @@ export class LinearizableReads {
     return quorumGrantMs + LEASE_SHARE * LEASE_MS
   }
 
-  /** Whether the machine was suspended since the last call. */
-  wasSuspended(): boolean {
-    const sinceMs = this.#suspendDetector.steadySinceMs()
-    const isNewSuspension = sinceMs > this.#reportedSuspensionMs
-    this.#reportedSuspensionMs = sinceMs
-    return isNewSuspension
+  /** Whether a suspension of the machine or a broken stream may have ended a lease since the last call. */
+  wereLeasesCutShort(): boolean {
+    this.#checkSuspension()
+    const wereCutShort = this.#wereLeasesCutShort
+    this.#wereLeasesCutShort = false
+    return wereCutShort
+  }
+
+  /** Call this after the log's stream to a peer has broken (R181). */
+  onStreamLost(): void {
+    this.reviewVoters()
+    this.#forgetKnownLeases()
+  }
+
+  /** Checks whether the voters can grant a lease (R181). Call it after a stream has opened or the topology has changed. */
+  reviewVoters(): void {
+    const { topology, shipping } = this.#parts
+    const { nodes = [], voters = [] } = topology.current ?? {}
+    const reached = nodes.filter((_, node) => node === topology.self || shipping.peer(node)?.linked === true)
+    const lost = voters.filter((voter) => !reached.some(({ nodeId }) => nodeId === voter.nodeId))
+    const hadLostVoters = this.#hasLostVoters
+    this.#hasLostVoters = this.#brokenStreamEndsLease && lost.length >= majorityOf(voters.length)
+    if (this.#hasLostVoters && !hadLostVoters) this.#forgetKnownLeases()
   }
 
   /** Whether an answer that shows the replica's present state may be sent in this event-loop turn, without a round. */
@@ -205,12 +242,20 @@ export class LinearizableReads {
 
   /** Whether no other node was primary of the partition when the round began. */
   confirms(round: ConfirmationRound, replica: Replica): boolean {
-    if (replica.quorum === 1) return this.#isConfirmedByVoters(round, this.#parts.cluster.voterContactMs())
+    if (replica.quorum === 1) return this.isConfirmedByVoters(round)
     let confirmedCount = 1
     for (const member of replica.members)
       if (member.hasAdopted && (this.#parts.shipping.peer(member.node)?.ackedStamp ?? 0) > round.stamp)
         confirmedCount++
     return confirmedCount >= replica.quorum
+  }
+
+  /** Whether a majority of the voters knew no later epoch after the round began. The first call asks them. */
+  isConfirmedByVoters(round: ConfirmationRound): boolean {
+    round.votersRound ??= this.#askVoters()
+    return round.votersRound === undefined
+      ? this.#parts.cluster.voterContactMs() > round.arrivedMs
+      : round.votersRound <= this.#lastAnsweredVotersRound
   }
 
   endRound(round: ConfirmationRound): void {
@@ -274,6 +319,18 @@ export class LinearizableReads {
       outcome.fail(new CacheError('UNAVAILABLE', 'the node stopped: use another node'))
   }
 
+  #checkSuspension(nowMs?: number): void {
+    const steadySinceMs = this.#suspendDetector.steadySinceMs(nowMs)
+    if (steadySinceMs === this.#suspensionEndMs) return
+    this.#suspensionEndMs = steadySinceMs
+    this.#forgetKnownLeases()
+  }
+
+  #forgetKnownLeases(): void {
+    this.#wereLeasesCutShort = true
+    for (const replica of this.#parts.replicas) replica.knownLeaseEndMs = Number.NEGATIVE_INFINITY
+  }
+
   #isProvenByLease(replica: Replica, assurance: LeadershipProof): boolean {
     return (assurance === 'lease' || !this.#confirmsDespiteLease) && this.hasLease(replica)
   }
@@ -299,22 +356,12 @@ export class LinearizableReads {
   #countConfirmed(replica: Replica, waiting: readonly WaitingAnswer[]): number {
     let count = 0
     if (replica.quorum === 1) {
-      const contactMs = this.#parts.cluster.voterContactMs()
-      while (count < waiting.length && this.#isConfirmedByVoters(waiting[count] as WaitingAnswer, contactMs))
-        count++
+      while (count < waiting.length && this.isConfirmedByVoters(waiting[count] as WaitingAnswer)) count++
       return count
     }
     const stamp = this.#quorumStamp(replica)
     while (count < waiting.length && (waiting[count] as WaitingAnswer).stamp < stamp) count++
     return count
-  }
-
-  #isConfirmedByVoters(request: ConfirmationRound, contactMs: number): boolean {
-    // The voters have not been asked yet if the last follower left the in-sync set while the request waited.
-    request.votersRound ??= this.#askVoters()
-    return request.votersRound === undefined
-      ? contactMs > request.arrivedMs
-      : request.votersRound <= this.#lastAnsweredVotersRound
   }
 
   /** The latest stamp up to which a quorum, this node included, has acknowledged frames. */

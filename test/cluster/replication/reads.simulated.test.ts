@@ -85,9 +85,10 @@ describe('reads', () => {
     expect(await within(read, 20)).toBe(undefined)
     const failed = client.set('k', text('w'), { condition: 'absent', durability: 1 })
     expect(await within(failed, 20)).toBe(undefined)
-    // The default read does not wait.
-    expect(shown(await cluster.run(client.get('k')))).toBe('v')
+    const defaultRead = client.get('k')
+    expect(await within(defaultRead, 20)).toBe(undefined)
     cluster.heal(0, 1)
+    expect(shown(await cluster.run(defaultRead))).toBe('v')
     expect(shown(await cluster.run(read))).toBe('v')
     expect(setResultOf(await cluster.run(failed))).toBe('condition failed')
   })

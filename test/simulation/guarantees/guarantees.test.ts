@@ -71,6 +71,17 @@ it('a region that is switched to linearizable reads confirms each read with a fo
   await expect(cluster.run(cluster.cache.get('key', soon))).rejects.toMatchObject({ code: 'TIMEOUT' })
 })
 
+it('a primary whose only follower hangs answers default reads all the time', async () => {
+  const cluster = await ScriptedCluster.start({ node: { partitionCount: 1, replicationFactor: 2 } })
+  await cluster.fill(['key'], 1)
+  const [, follower] = cluster.replicas()
+  follower.host.pause()
+  for (let step = 0; step < 20; step++) {
+    await cluster.time.advance(200)
+    expect(await cluster.run(cluster.cache.get('key', { timeout: '200ms' }))).toBe(1)
+  }
+})
+
 it.for([
   [3, 1000],
   [1, 3000],

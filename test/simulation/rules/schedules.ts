@@ -17,6 +17,7 @@ import { NEAR_SCHEDULES } from './near.ts'
 import { OPERATION_SCHEDULES } from './operations.ts'
 import { ORDER_SCHEDULES } from './order.ts'
 import { PROCESS_SCHEDULES } from './processes.ts'
+import { REPLACED_PRIMARY_SCHEDULES } from './replaced-primaries.ts'
 import type { Schedule } from './schedule.ts'
 import { SET_SCHEDULES } from './sets.ts'
 import { SILENCE_SCHEDULES } from './silence.ts'
@@ -30,6 +31,7 @@ export const SCHEDULES: readonly Schedule[] = [
   ...TAKEOVER_SCHEDULES,
   ...SET_SCHEDULES,
   ...LEASE_SCHEDULES,
+  ...REPLACED_PRIMARY_SCHEDULES,
   ...LEARNER_SCHEDULES,
   ...OPERATION_SCHEDULES,
   ...LOADING_SCHEDULES,

@@ -3,7 +3,7 @@
  * not replace a healthy process.
  */
 
-import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, text } from '../../support/clusters/cluster-bench.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /**
@@ -89,7 +89,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a replaced primary soon stops answering reads and writes',
+    'a replaced primary soon stops acknowledging writes of the durability one',
     ['weak-reads-in-touch'],
     {},
     async (bench) => {
@@ -99,9 +99,6 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       bench.isolate(0)
       const harm = await isReplaced(bench)
       if (harm !== undefined) return harm
-      const read = await bench.run(client.get('k'))
-      if (shown(read) === 'v')
-        return 'a client reads what was overwritten, long after its primary was replaced'
       const write = await bench.run(client.set('k', text('x'), { durability: 1 }))
       return typeof setResultOf(write) === 'number' ? 'a write was acknowledged, and is lost' : undefined
     },

@@ -50,8 +50,7 @@ export class SuspendDetector {
   }
 
   /** The monotonic time at which the two clocks were last seen to diverge. Leases granted before then are void. */
-  steadySinceMs(): number {
-    const nowMs = this.#clock.monotonicMs()
+  steadySinceMs(nowMs: number = this.#clock.monotonicMs()): number {
     const clockOffsetMs = this.#clock.wallMs() - nowMs
     if (Math.abs(clockOffsetMs - this.#clockOffsetMs) > CLOCK_JUMP_MAX_MS) this.#steadySinceMs = nowMs
     this.#clockOffsetMs = clockOffsetMs

@@ -3,8 +3,8 @@
  * notified. So a node refuses calls by itself once it has had no contact with the voters for too long.
  *
  * - After `isolatedAfterMs` the node is *isolated*, and answers only reads that accept stale values.
- * - After a second, a primary without a lease may have been replaced because it was silent. Then it refuses what no
- *   quorum confirms: default reads, and writes of the durability `one` (R65).
+ * - After a second, a primary without a lease may have been replaced because it was silent. Then it refuses writes of
+ *   the durability `one`, which no quorum confirms, and default reads, which would wait in vain (R65).
  *
  * Each operation checks this state, and reading the clock costs as much as a lookup. So `refresh` runs only once
  * for all requests that arrive together. A timer alone would not do, because after a stall requests may be read before

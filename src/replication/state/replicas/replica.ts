@@ -64,7 +64,7 @@ export class FollowerProgress {
     if (state === this.#state) return
     const hadAdopted = this.hasAdopted
     this.#state = state
-    if (!hadAdopted || !this.hasAdopted) this.#replica.observer?.standingChanged()
+    if (!hadAdopted || !this.hasAdopted) this.#replica.standingChanged()
   }
 
   /** Whether it adopted this primary's epoch. Only then do its ACKs grant leases and confirm reads. */
@@ -87,6 +87,11 @@ export class Replica {
   #partitionEpoch: number
   #role: Role
   #primary: NodeIndex
+  /**
+   * At the primary: a monotonic time until which its lease is known to last. It saves default reads from computing the
+   * lease, and is reset whenever the lease may have become shorter.
+   */
+  knownLeaseEndMs: number = Number.NEGATIVE_INFINITY
   /** Epoch in which the last record was ordered; 0 for an empty log. */
   lastEpoch = 0
   lastSequence = 0
@@ -416,8 +421,14 @@ export class Replica {
       for (const outcome of queue.splice(0)) outcome.fail(outcome.applied ? error : notAppliedError)
   }
 
-  #notifyObserver(): void {
+  /** Called when the role, the epoch or the members that grant leases may have changed. */
+  standingChanged(): void {
+    this.knownLeaseEndMs = Number.NEGATIVE_INFINITY
     this.observer?.standingChanged()
+  }
+
+  #notifyObserver(): void {
+    this.standingChanged()
     this.observer?.mayBeAhead(this)
   }
 

@@ -40,7 +40,7 @@ describe('the lease check before a primary responds', () => {
       tracker,
       replicas: { get: (partition: number) => partition } as unknown as ReplicaTable,
       reads: {
-        wasSuspended: () => false,
+        wereLeasesCutShort: () => false,
         leasedUntilMs: (partition: unknown) => leasedUntilMs.get(partition as number) ?? 0,
       } as unknown as LinearizableReads,
       brokenRules: undefined,
