@@ -78,21 +78,36 @@ function regionSteps(
   { regions, groups }: LiveSettings,
   earlier: Applied | undefined,
 ): Step[] {
-  const { name, group = DEFAULT_GROUP, sites: _, ...settings } = region
+  const { name, group = DEFAULT_GROUP, sites: _, hasDefaultMinInSync, minInSync, ...settings } = region
   const used = regions.find((one) => one.name === name)
   const before = earlier?.regions.find((one) => one.name === name)
-  const isEdited = ([key, value]: [string, unknown]): boolean =>
-    before === undefined || settingsOf(before)[key] !== value
+  // A `minInSync` that neither version of the file sets is left to the cluster. An existing region keeps its value, and
+  // a new one gets the default for the factor that its group has there.
+  const leavesMinInSync =
+    hasDefaultMinInSync && (used === undefined || (before ?? region).hasDefaultMinInSync)
+  const isEdited = ([key, value]: [string, unknown]): boolean => {
+    if (key === 'minInSync' && leavesMinInSync) return false
+    if (key === 'minInSync' && hasDefaultMinInSync !== before?.hasDefaultMinInSync) return true
+    return before === undefined || settingsOf(before)[key] !== value
+  }
   const edits = Object.entries(settingsOf(region)).filter(isEdited)
   const changes = edits.filter(([key, value]) => used === undefined || settingsOf(used)[key] !== value)
   if (changes.length === 0) return []
-  const factor = groups.find((one) => one.name === group)?.factor ?? region.minInSync
-  if (region.minInSync > factor && changes.some(([key]) => key === 'minInSync'))
+  const factor = groups.find((one) => one.name === group)?.factor ?? minInSync
+  if (minInSync > factor && changes.some(([key]) => key === 'minInSync'))
     throw new CacheError(
       'CONFIGURATION',
-      `the region ${name} needs ${region.minInSync} replicas in sync, but its group has the factor ${factor}, so nothing was changed: first raise that with \`ringcache group alter ${group} --factor\``,
+      `the region ${name} needs ${minInSync} replicas in sync, but its group has the factor ${factor}, so nothing was changed: first raise that with \`ringcache group alter ${group} --factor\``,
     )
-  if (used === undefined) return [{ kind: 'create region', name, group, settings }]
+  if (used === undefined)
+    return [
+      {
+        kind: 'create region',
+        name,
+        group,
+        settings: leavesMinInSync ? settings : { ...settings, minInSync },
+      },
+    ]
   const fixed = changes.find(([key]) => FIXED.includes(key))
   if (fixed !== undefined)
     throw new CacheError(

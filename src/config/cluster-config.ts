@@ -5,7 +5,6 @@
 import { FAILURE_TIMES, type NetworkKind } from '../kernel/timing/failure-times.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
 import {
-  DEFAULT_SETTINGS,
   type Durability,
   newSettings,
   type ReadKind,
@@ -57,7 +56,6 @@ export interface ReplicationConfig {
   readonly partitions: number
   readonly durability: Durability
   readonly read: ReadKind
-  readonly minInSync: number
   readonly network: NetworkKind
   readonly replicaTimeoutMs: number
   readonly backlogBytes: number
@@ -90,6 +88,8 @@ export interface RegionConfig extends RegionSettings {
   readonly group?: string
   /** The settings for replication to other sites, or undefined if the region is not meant for several sites. */
   readonly sites?: SiteSettings
+  /** True if the file gives no `minInSync`. That field then holds the default, which applies only to a new region. */
+  readonly hasDefaultMinInSync?: true
 }
 
 export interface ClusterConfig {
@@ -204,7 +204,6 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
       partitions: replication.partitions,
       durability: replication.durability,
       read: replication.read,
-      minInSync: replication.minInSync,
       network: replication.network,
       replicaTimeoutMs: replication.replicaTimeout ?? FAILURE_TIMES[replication.network].replicaTimeoutMs,
       backlogBytes: backlogOf(file),
@@ -265,13 +264,17 @@ function snapshotsOf({
 function regionsOf(file: ClusterFile): RegionConfig[] {
   const others = Object.keys(file.regions).filter((region) => region !== DEFAULT_REGION)
   const { durability, read, minInSync } = file.replication
-  const defaults = { ...DEFAULT_SETTINGS, durability, read, minInSync }
   return [DEFAULT_REGION, ...others].map((region) => {
     const own = file.regions[region]
     return {
       name: region,
       ...(own?.group === undefined ? {} : { group: own.group }),
-      ...newSettings(own ? givenIn(own, region) : {}, factorOf(file, own?.group), defaults),
+      ...newSettings(own ? givenIn(own, region) : {}, factorOf(file, own?.group), {
+        durability,
+        read,
+        minInSync,
+      }),
+      ...((own?.minInSync ?? minInSync) === undefined && { hasDefaultMinInSync: true }),
       ...(own?.sites && { sites: { ...own.sites, source: own.sites.source ?? '' } }),
     }
   })

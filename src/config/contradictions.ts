@@ -140,7 +140,7 @@ function replicationContradictions(file: ClusterFile): Problem[] {
     const reason = `there ${nodes.length === 1 ? 'is 1 node' : `are ${nodes.length} nodes`}; add nodes or lower the factor`
     problems.push(conflict(['replication', 'factor'], factor, reason))
   }
-  if (replication.minInSync > factor) {
+  if ((replication.minInSync ?? 1) > factor) {
     const reason = `replication.factor is ${factor}, so quorum writes would always be rejected; lower it`
     problems.push(conflict(['replication', 'minInSync'], replication.minInSync, reason))
   }
@@ -185,7 +185,7 @@ function regionContradictions(file: ClusterFile): Problem[] {
     const factor = factorOf(file, group)
     for (const { setting, found, message } of mistakesIn(givenIn(region, name), region.write, factor))
       problems.push({ path: [...path, SETTINGS[setting].option], found, message })
-    if (group !== 'default' && minInSync === undefined && file.replication.minInSync > factor) {
+    if (group !== 'default' && minInSync === undefined && (file.replication.minInSync ?? 1) > factor) {
       const reason = `its factor is ${factor} and minInSync is ${file.replication.minInSync}, so quorum writes would always be rejected; lower the region's minInSync`
       problems.push(conflict([...path, 'group'], group, reason))
     }

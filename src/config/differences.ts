@@ -169,9 +169,8 @@ function regionDifferences(region: RegionConfig, { regions }: Topology): Differe
   const { name } = region
   const used = regions.find((one) => one.name === name)
   if (used === undefined) {
-    // For a database-backed region (one with `write`), always include `minInSync` in the suggested command, because the
-    // default of `minInSync` then depends on the replication factor.
-    const usual = region.write === undefined ? DEFAULT_SETTINGS : { ...DEFAULT_SETTINGS, minInSync: 0 }
+    // The command names `minInSync` whenever the file does, because its default depends on the replication factor.
+    const usual = { ...DEFAULT_SETTINGS, minInSync: region.hasDefaultMinInSync ? region.minInSync : 0 }
     return [missing('region', name, [...fixedFlags(region), ...flagsFrom(usual, region)])]
   }
   const [fixed, fixedNow] = [region, used].map((one) => fixedFlags(one).join(' ') || 'no such option')
@@ -182,11 +181,12 @@ function regionDifferences(region: RegionConfig, { regions }: Topology): Differe
         text: `gives the region ${name} settings that are fixed at its creation (${fixed}; the cluster has ${fixedNow}): correct the file, or make another region with \`ringcache region create\``,
       },
     ]
-  const flags = flagsFrom(used, region)
+  const wanted = region.hasDefaultMinInSync ? { ...region, minInSync: used.minInSync } : region
+  const flags = flagsFrom(used, wanted)
   if (flags.length === 0) return []
   return [
     info(
-      `gives the region ${name} other settings than the cluster uses (${flagsFrom(region, used).join(' ')}): ${remedy(`region alter ${name}`, flags)}`,
+      `gives the region ${name} other settings than the cluster uses (${flagsFrom(wanted, used).join(' ')}): ${remedy(`region alter ${name}`, flags)}`,
     ),
   ]
 }

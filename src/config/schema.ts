@@ -63,7 +63,7 @@ export interface ClusterFile {
     partitions: number
     durability: Durability
     read: ReadKind
-    minInSync: number
+    minInSync?: number | undefined
     network: NetworkKind
     replicaTimeout?: number | undefined
     backlog?: number | undefined
@@ -197,10 +197,10 @@ const replication = section({
       'The replica that serves reads. `primary` reads from the primary, which has every write. `replica` reads from a follower, which may lag slightly. `nearest` reads from the replica that responds fastest. `majority` returns a value that no failover can undo, and `linearizable` the newest acknowledged one.',
     default: 'primary',
   }),
-  minInSync: option(replicas, {
+  minInSync: inherited(replicas, {
     description:
-      'Quorum writes are rejected while fewer replicas than this are in sync. It cannot exceed `factor`.',
-    default: 1,
+      'Quorum writes other than removals are rejected while fewer replicas than this are in sync. It cannot exceed `factor`. If the file does not set it, an existing region keeps its value.',
+    otherwise: '2 with three or more copies, else 1',
   }),
   network: option(choice('lan', 'wan', 'local'), {
     description:

@@ -79,6 +79,8 @@ export const RULES = [
   'default-read-under-lease',
   /** A primary gives up the lease that a node has granted when the stream to that node breaks (R181). */
   'broken-stream-ends-lease',
+  /** A write that waits for the last follower is not acknowledged just because that follower leaves (R182). */
+  'last-copy-acknowledges-nothing',
   /**
    * A partition's new in-sync set must overlap every quorum that may have acknowledged a write. This includes the
    * quorums of previous in-sync sets, until their writes are known to have reached the current set (R28).

@@ -165,7 +165,7 @@ export class TestCluster {
     checkNodeOptions(options.node)
     this.#options = options
     this.#replicationFactor = options.node?.replicationFactor ?? Math.min(3, nodes)
-    this.#regions = resolveTestRegions(options.regions ?? [], this.#replicationFactor)
+    this.#regions = resolveTestRegions(options.regions ?? [], this.#replicationFactor, options.node?.groups)
     this.#prefix = site === undefined ? '' : `${String(site)}-`
     this.time = beside?.time ?? new VirtualTime()
     this.time.longAdvance ??= (durationMs) => advanceSkippingIdleTime(this, this.#hosts, durationMs)

@@ -5,7 +5,8 @@
 
 import { type BootstrapRegion, DEFAULT_REGION } from '../control/node-options.ts'
 import { mistakesIn, refuseMistakes, settingsFrom } from '../topology/region-checks.ts'
-import { type NewRegion, storeDefaults } from '../topology/region-settings.ts'
+import { type NewRegion, newSettings } from '../topology/region-settings.ts'
+import type { NewGroup } from '../topology/topology.ts'
 
 /**
  * The options of a region, in the same form as `embedded.regions` in the options of `connect`. The name defaults to
@@ -19,13 +20,15 @@ export interface TestRegion
 export function resolveTestRegions(
   given: readonly TestRegion[],
   replicationFactor: number,
+  groups: readonly NewGroup[] = [],
 ): BootstrapRegion[] {
-  const regions = given.map((region): BootstrapRegion => {
+  const hasDefault = given.some(({ name = DEFAULT_REGION.name }) => name === DEFAULT_REGION.name)
+  return (hasDefault ? given : [...given, {}]).map((region: TestRegion): BootstrapRegion => {
     const { name = DEFAULT_REGION.name, size, ttl, maxEntryBytes, maxPendingBytes, ...others } = region
     const converted = settingsFrom({ size, ttl, maxEntryBytes, maxPendingBytes }, name)
-    refuseMistakes(mistakesIn(converted, region.write, replicationFactor), name)
-    const defaults = region.write && storeDefaults(region.write, replicationFactor)
-    return { ...DEFAULT_REGION, ...defaults, name, ...converted, ...others }
+    const group = groups.find((one) => one.name === (region.group ?? 'default'))
+    const factor = group?.replicationFactor ?? replicationFactor
+    refuseMistakes(mistakesIn(converted, region.write, factor), name)
+    return { ...newSettings({ write: region.write }, factor), name, ...converted, ...others }
   })
-  return regions.some(({ name }) => name === DEFAULT_REGION.name) ? regions : [...regions, DEFAULT_REGION]
 }

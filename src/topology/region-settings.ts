@@ -47,7 +47,10 @@ export interface RegionSettings {
   readonly maxEntryBytes?: number
   readonly durability: Durability
   readonly read: ReadKind
-  /** Quorum writes are refused while fewer replicas than this are in sync. */
+  /**
+   * Quorum writes other than removals are refused while fewer replicas than this are in sync. The default is 2 with
+   * three or more copies, and else 1.
+   */
   readonly minInSync: number
   /**
    * Whether the region keeps the entries that are left after a crash has cost a partition too many replicas. Such
@@ -197,6 +200,7 @@ export const SETTINGS: Readonly<Record<SettingName, Setting>> = {
     column: 'MIN IN SYNC',
     values: { kind: 'count', min: 1, max: 7 },
     summary: 'minimum number of in-sync replicas for quorum writes',
+    details: 'Removals are accepted with fewer.',
     otherwise: 'replication.minInSync',
   },
   keepAfterLoss: {
@@ -227,7 +231,7 @@ export const SETTINGS: Readonly<Record<SettingName, Setting>> = {
     isFixed: true,
     summary: 'how writes reach the database behind the region',
     details:
-      '`through` stores them before they are acknowledged, and `behind` later, in batches. With it, `ttl` defaults to 1h, and with `behind`, `minInSync` defaults to 2.',
+      '`through` stores them before they are acknowledged, and `behind` later, in batches. With it, `ttl` defaults to 1h, and with `behind`, `minInSync` defaults to 2 from two copies on.',
   },
   maxPendingBytes: {
     option: 'maxPendingBytes',
@@ -281,16 +285,24 @@ export function withSettings(region: RegionSettings, given: GivenSettings): Regi
   return { ...DEFAULT_SETTINGS, ...Object.fromEntries(kept) }
 }
 
-/** Returns the settings of a new region by adding defaults to `given`, which must already be validated. */
+/**
+ * Returns the settings of a new region by adding defaults to `given`, which must already be validated. A region that
+ * writes to a database gets a time to live, because its entries must expire.
+ * @param inherited the settings that cluster.yaml gives to all regions
+ */
 export function newSettings(
   given: GivenSettings,
   replicationFactor: number,
-  defaults: RegionSettings = DEFAULT_SETTINGS,
+  inherited: GivenSettings = {},
 ): RegionSettings {
+  const usual = defaultMinInSync(replicationFactor, given.write)
+  const defaults = withSettings({ ...DEFAULT_SETTINGS, minInSync: usual }, inherited)
   if (!given.write) return withSettings(defaults, given)
-  const store = storeDefaults(given.write as WriteMode, replicationFactor)
-  const minInSync = Math.max(defaults.minInSync, store.minInSync)
-  return withSettings({ ...defaults, ...store, minInSync }, { ...given, ttlMs: given.ttlMs || undefined })
+  const minInSync = given.write === 'behind' ? Math.max(defaults.minInSync, usual) : defaults.minInSync
+  return withSettings(
+    { ...defaults, ttlMs: STORE_TTL_MS, maxPendingBytes: PENDING_BYTES_MAX, minInSync },
+    { ...given, ttlMs: given.ttlMs || undefined },
+  )
 }
 
 /** Returns whether the eviction policy is one of the two original policies, which every release supports. */
@@ -299,16 +311,12 @@ export function isEarlyPolicy(policy: EvictionPolicyName): boolean {
 }
 
 /**
- * Returns the default settings of a region that writes to a database. Such a region gets a time to live, because its
- * entries must expire. Write-behind requires two in-sync replicas, because a write acknowledged by a single node would
- * be lost with that node.
+ * Returns the `minInSync` of a new region. A write that a single node has acknowledged is lost with that node, so two
+ * replicas are required wherever a node can still stop without blocking writes. Write-behind requires them even with two
+ * copies, because the database does not have its writes yet.
  */
-export function storeDefaults(
-  write: WriteMode,
-  replicationFactor: number,
-): Required<Pick<RegionSettings, 'write' | 'ttlMs' | 'minInSync' | 'maxPendingBytes'>> {
-  const minInSync = write === 'behind' ? Math.min(2, replicationFactor) : 1
-  return { write, ttlMs: STORE_TTL_MS, minInSync, maxPendingBytes: PENDING_BYTES_MAX }
+export function defaultMinInSync(replicationFactor: number, write?: unknown): number {
+  return replicationFactor >= (write === 'behind' ? 2 : 3) ? 2 : 1
 }
 
 /**

@@ -8,7 +8,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { REGION_SETTINGS, SETTINGS, settingsIn } from '../../topology/region-settings.ts'
+import { defaultMinInSync, REGION_SETTINGS, SETTINGS, settingsIn } from '../../topology/region-settings.ts'
 import { inSite, type SiteRegion } from './site.ts'
 
 /** Returns whether the region already has the id `regionId` or can still get it. A cluster never reuses a region id. */
@@ -50,6 +50,8 @@ export async function planCreation(
   const given = await settingsAt(model)
   const settings = settingsIn(given ?? {})
   const options = Object.fromEntries(REGION_SETTINGS.map((one) => [SETTINGS[one].option, settings[one]]))
+  const modelGroups = await inSite(model.site, () => model.site.admin.groups.list())
+  const modelFactor = modelGroups.find((one) => one.name === given?.group)?.factor ?? 1
   const steps: (() => Promise<unknown>)[] = []
   for (const { site, found } of regions) {
     if (found?.partitions === partitions) continue
@@ -70,7 +72,10 @@ export async function planCreation(
         `the region ${name} has ${partitions} partitions in ${model.site.name}, but ${problem}. Changes travel from partition to partition, so the counts must match. ${remedy}`,
       )
     }
-    const copy = { ...options, minInSync: Math.min(settings.minInSync ?? 1, group.factor) }
+    // A site with fewer copies than the model must still accept writes while one of its nodes restarts.
+    const { minInSync = 1 } = settings
+    const fits = minInSync < group.factor || group.factor >= modelFactor
+    const copy = { ...options, minInSync: fits ? minInSync : defaultMinInSync(group.factor) }
     steps.push(() => inSite(site, () => site.admin.regions.create(name, { ...copy, group: group.name })))
   }
   return async () => {

@@ -59,11 +59,6 @@ const AMOUNTS = {
  */
 const LIMITS: readonly SettingName[] = ['maxEntries', 'sizeBytes', 'ttlMs']
 const OTHERS = REGION_SETTINGS.filter((name) => !LIMITS.includes(name))
-const OTHER_COLUMNS: readonly Column[] = [
-  ...OTHERS.map((name) => ({ title: SETTINGS[name].column, usual: cellOf(DEFAULT_SETTINGS, name) })),
-  { title: 'GROUP', usual: 'default' },
-  { title: 'ID', usual: undefined },
-]
 
 export function regionCommand(): Command {
   return new Command('region')
@@ -208,7 +203,7 @@ function integer(text: string): number {
 
 function listTable(regions: readonly RegionUsage[]): string {
   return table(
-    ['REGION', 'ENTRIES', 'MAX ENTRIES', 'SIZE', 'MAX SIZE', 'TTL', ...OTHER_COLUMNS],
+    ['REGION', 'ENTRIES', 'MAX ENTRIES', 'SIZE', 'MAX SIZE', 'TTL', ...otherColumns(regions)],
     regions.map((region) => [
       region.name,
       region.entries ?? '?',
@@ -223,9 +218,19 @@ function listTable(regions: readonly RegionUsage[]): string {
 
 function regionTable(region: RegionMessage): string {
   return table(
-    ['REGION', ...LIMITS.map((name) => SETTINGS[name].column), ...OTHER_COLUMNS],
+    ['REGION', ...LIMITS.map((name) => SETTINGS[name].column), ...otherColumns([region])],
     [[region.name, ...LIMITS.map((name) => cellOf(region, name)), ...otherCells(region)]],
   )
+}
+
+function otherColumns(regions: readonly RegionMessage[]): Column[] {
+  // The default of `minInSync` is 1 or 2, depending on the number of copies.
+  const usual = { ...DEFAULT_SETTINGS, minInSync: regions.some(({ minInSync }) => minInSync > 1) ? 2 : 1 }
+  return [
+    ...OTHERS.map((name) => ({ title: SETTINGS[name].column, usual: cellOf(usual, name) })),
+    { title: 'GROUP', usual: 'default' },
+    { title: 'ID', usual: undefined },
+  ]
 }
 
 function otherCells(region: RegionMessage): (string | number)[] {

@@ -9,7 +9,8 @@
 import { dataNodesOf, ownDataNodesOf } from '../../topology/placement/groups.ts'
 import { EXCESS_MAX, partitionCountFor, roundingExcess } from '../../topology/placement/partition-count.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
-import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
+import { defaultMinInSync } from '../../topology/region-settings.ts'
+import { groupOf, isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import { type Finding, findingIfAny, startCommand } from './findings.ts'
 
@@ -86,6 +87,28 @@ export function checkPartitionCounts({ groups, ring }: Pick<Topology, 'groups' |
       `the group ${group.name} has outgrown its ${group.partitionCount} partitions, so some of its ${nodeCount} nodes serve ${Math.round(100 * excess)} % more keys than the mean`,
       `restore a backup into a new cluster with ${partitionCountFor(nodeCount)} partitions, or create the busy regions in a new group with that many`,
     )
+  })
+}
+
+/**
+ * Reports the regions whose `minInSync` does not suit their number of copies. A region keeps that setting through an
+ * upgrade, a restore and a change of its group's factor.
+ * @param chosen the names of the regions for which the operator has chosen the value in cluster.yaml
+ */
+export function checkMinInSync(topology: Topology, chosen: readonly string[]): Finding[] {
+  return topology.regions.flatMap((region) => {
+    const { name, minInSync, write } = region
+    const factor = groupOf(topology, region).replicationFactor
+    const usual = defaultMinInSync(factor, write)
+    if (minInSync === usual || chosen.includes(name)) return []
+    const command = `ringcache region alter ${name} --min-in-sync ${usual}`
+    const advice = `run \`${command}\`, or set \`minInSync: ${minInSync}\` in cluster.yaml to keep it`
+    if (minInSync < usual) {
+      const cause = `the last copy of the region ${name} acknowledges writes alone, so one more crash can lose them`
+      return findingIfAny('min-in-sync-low', 1, cause, advice, [command])
+    }
+    const cause = `the region ${name} needs all its copies in sync, so it refuses writes while a node restarts`
+    return findingIfAny('min-in-sync-high', minInSync >= factor ? 1 : 0, cause, advice, [command])
   })
 }
 

@@ -63,6 +63,8 @@ const KINDS = {
   'group-displaced': { severity: 'warning' },
   'group-short': { severity: 'warning' },
   'partitions-too-few': { severity: 'info' },
+  'min-in-sync-low': { severity: 'info' },
+  'min-in-sync-high': { severity: 'info' },
   'feature-level': { severity: 'info' },
   'budgets-exceed-memory': { severity: 'warning' },
   'region-evicts-early': { severity: 'warning' },

@@ -7,7 +7,7 @@ import type { RoleTags } from '../../kernel/role-tags.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { EffectKind } from '../../replication/log/effects.ts'
 import { isPresent } from '../../replication/primary/entry-condition.ts'
-import { requireWritable } from '../../replication/primary/write-admission.ts'
+import { requireMinInSync, requireWritable } from '../../replication/primary/write-admission.ts'
 import { Outcome } from '../../replication/state/clients/outcome.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import type { OperationContext } from '../../server/operation-context.ts'
@@ -89,10 +89,11 @@ export class SiteRequests {
     else if (op.opcode === Opcode.import)
       this.#import(link, decode(IMPORT_REQUEST, request), op.roles, answer, request.length)
     else {
-      requireWritable(replicator, replica, link.region, 'quorum')
-      if (op.opcode === Opcode.copy)
+      const available = requireWritable(replicator, replica, 'quorum')
+      if (op.opcode === Opcode.copy) {
+        requireMinInSync(link.region, available, op, body)
         this.#copyEntryToSites(replica, link, decode(COPY_REQUEST, request), op, answer)
-      else {
+      } else {
         answer.payload = this.#runTagStreamOperation(replica, link, op.opcode, request)
         // The answer waits for a confirmation round, which also brings the tags' invalidation stamps to a quorum.
         answer.markReadOnlyAt(replica.lastSequence)

@@ -76,13 +76,7 @@ export class PendingRequests {
     const selectRecords = this.#recordSelector(op)
     if (op.opcode === Opcode.findPending) {
       const partitions = readAsked(op, body, topology.partitions.length)
-      // Flushing must go on even while too few replicas are in sync for new writes, so `minInSync` is lowered.
-      const request = {
-        region: { ...region, minInSync: 1 },
-        durability: 'quorum',
-        partitions,
-        outcome,
-      } as const
+      const request = { region, durability: 'quorum', partitions, outcome } as const
       this.#ports.keySearches.add(request, (replica) => {
         const { records, endHash } = selectRecords(replica, undefined)
         return records.length > 0 || endHash < HASH_END ? 'found' : 'none'

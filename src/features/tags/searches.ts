@@ -215,7 +215,8 @@ export class Searches {
       return false
     }
     try {
-      requireWritable(this.#parts, served.replica, search.request.region, search.request.durability)
+      // A search only finds or removes entries, so the region's `minInSync` does not apply.
+      requireWritable(this.#parts, served.replica, search.request.durability)
       return true
     } catch (error) {
       search.firstSkipError ??= toCacheError(error)

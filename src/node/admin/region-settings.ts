@@ -24,7 +24,7 @@ export function buildNewRegion(
 ): Omit<RegionRecord, 'regionId'> {
   checkName('region', name)
   checkSettings(name, requestedSettings, requestedSettings.write, replicationFactor)
-  return { name, group, ...newSettings(requestedSettings, replicationFactor) }
+  return { name, group, ...newSettings(fitted(requestedSettings, replicationFactor), replicationFactor) }
 }
 
 /**
@@ -37,7 +37,8 @@ export function buildAlteredRegion(
   requestedSettings: GivenSettings,
 ): RegionRecord | undefined {
   const currentRegion = findRegion(topology, name)
-  const settings = withSettings(currentRegion, requestedSettings)
+  const { replicationFactor } = groupOf(topology, currentRegion)
+  const settings = withSettings(currentRegion, fitted(requestedSettings, replicationFactor))
   const changedNames = REGION_SETTINGS.filter(
     (one) => settingOf(settings, one) !== settingOf(currentRegion, one),
   )
@@ -46,12 +47,7 @@ export function buildAlteredRegion(
     throw invalidArgument(
       `\`${SETTINGS[immutableName].option}\` is fixed when a region is created: create another region, and drop ${name}`,
     )
-  checkSettings(
-    name,
-    requestedSettings,
-    currentRegion.write,
-    groupOf(topology, currentRegion).replicationFactor,
-  )
+  checkSettings(name, requestedSettings, currentRegion.write, replicationFactor)
   if (changedNames.length === 0) return undefined
   return {
     regionId: currentRegion.regionId,
@@ -72,6 +68,11 @@ export function findRegion(topology: Topology, name: string): RegionRecord {
 /** @throws CacheError INVALID_ARGUMENT */
 export function checkName(kind: 'region' | 'group', name: string): void {
   if (!isName(name)) throw invalidArgument(`invalid ${kind} name "${name}": use ${NAME_ALLOWED}`)
+}
+
+/** Lowers the `minInSync` of a backup or an export from a larger cluster, with which every write would be refused. */
+function fitted(settings: GivenSettings, factor: number): GivenSettings {
+  return Number(settings.minInSync) > factor ? { ...settings, minInSync: factor } : settings
 }
 
 function checkSettings(

@@ -26,6 +26,8 @@ const COMPARED_FIELDS = ['groups', 'regions', 'ring', 'security', 'alerts', 'job
 export class ConfigWatch {
   readonly #node: NodeContext
   readonly #configAtStart: ClusterConfig
+  /** The last version of the file that could be read. */
+  #config: ClusterConfig
   readonly #path: string
   /** Those of the start, so that a default which follows them does not look like an edit. */
   readonly #surroundings: Surroundings
@@ -38,8 +40,14 @@ export class ConfigWatch {
   constructor(node: NodeContext, configAtStart: ClusterConfig, path: string, surroundings: Surroundings) {
     this.#node = node
     this.#configAtStart = configAtStart
+    this.#config = configAtStart
     this.#path = path
     this.#surroundings = surroundings
+  }
+
+  /** The names of the regions for which the file set `minInSync` when it was last compared. */
+  get regionsWithMinInSync(): string[] {
+    return this.#config.regions.flatMap(({ name, hasDefaultMinInSync }) => (hasDefaultMinInSync ? [] : name))
   }
 
   async findings(topology: Topology): Promise<Finding[]> {
@@ -84,6 +92,7 @@ export class ConfigWatch {
         this.#pendingRead = undefined
       })
     const config = await within(ports.scheduler, READ_TIMEOUT_MS, this.#pendingRead, () => undefined)
+    this.#config = config ?? this.#config
     if (config !== undefined)
       return [
         ...differences(config, topology, await runningOutsiders(config, topology)),

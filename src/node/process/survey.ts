@@ -3,7 +3,7 @@
  * can take seconds.
  */
 
-import { checkPartitionCounts } from '../../control/rebalance/cluster-check.ts'
+import { checkMinInSync, checkPartitionCounts } from '../../control/rebalance/cluster-check.ts'
 import type { Finding } from '../../control/rebalance/findings.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { checkMemory } from '../admin/memory-check.ts'
@@ -26,6 +26,7 @@ export async function survey(
     ...conditionFindings,
     ...checkMemory(topology, memoryReports),
     ...checkPartitionCounts(topology),
+    ...checkMinInSync(topology, host.configWatch?.regionsWithMinInSync ?? []),
     ...replicaFindings,
     ...configFindings,
   ]

@@ -11,6 +11,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
+import { groupOfPartition } from '../../topology/placement/groups.ts'
 import type { NodeIndex, PartitionRecord } from '../../topology/topology.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -113,6 +114,7 @@ export class Roles {
         break
       case 'lead-on':
         replica = replica as Replica
+        if (inSync.length === 1) this.#failUnreplicatedWrites(replica)
         this.enter(replica, partitionEpoch, PRIMARY, self, inSync)
         break
       case 'take-over': {
@@ -171,6 +173,25 @@ export class Roles {
       if (transition.kind === 'lead-on') failover.continueAsPrimary(replica, record)
     }
     failover.updateRecord(replica, record)
+  }
+
+  /**
+   * Fails the writes that still wait for a follower when the primary is left alone, if a region needs more than one copy
+   * (R182). The primary would otherwise acknowledge them by itself. The clients retry, and `minInSync` then decides.
+   */
+  #failUnreplicatedWrites(replica: Replica): void {
+    const { topology, brokenRules } = this.#parts
+    if (topology.current === undefined || replica.waiting === 0) return
+    const group = groupOfPartition(topology.current, replica.partition)?.name
+    const needsCopies = topology.current.regions.some((one) => one.group === group && one.minInSync > 1)
+    if (!needsCopies || !isRuleEnabled(brokenRules, 'last-copy-acknowledges-nothing')) return
+    replica.failWaiters(
+      new CacheError(
+        'OUTCOME_UNKNOWN',
+        'the write was applied, then the last follower left before it had the write: read the key to find out whether it took effect',
+      ),
+      new CacheError('UNAVAILABLE', 'the last follower of the partition has left: try again'),
+    )
   }
 
   /**

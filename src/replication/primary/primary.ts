@@ -27,7 +27,12 @@ import { EVICTIONS_PER_WRITE } from './expiry-and-eviction.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 import { RecordedAnswers } from './recorded-answers.ts'
-import { durabilityOf, requireAllowedWithStore, requireWritable } from './write-admission.ts'
+import {
+  durabilityOf,
+  requireAllowedWithStore,
+  requireMinInSync,
+  requireWritable,
+} from './write-admission.ts'
 import { fillOutcome, NO_FRESH_ENTRY, type WriteDecider, type WriteDeciderParts } from './write-decider.ts'
 
 export interface PrimaryParts extends WriteDeciderParts {
@@ -66,8 +71,6 @@ export interface WriteRequest {
  */
 export type WriteDisposition = 'logged' | 'unchanged' | 'postponed' | 'notExecuted'
 
-const NO_IN_SYNC_MINIMUM = { minInSync: 1 }
-
 export class Primary {
   /** The number of retries that were answered with the outcome of their first attempt. */
   answeredFromTable = 0
@@ -94,7 +97,7 @@ export class Primary {
     const { op } = request
     const region = this.#parts.regions.get(op.regionId)
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
-    const durability = this.#admit(replica, region, op)
+    const durability = this.#admit(replica, region, request)
     const { body, staged, mayChange = true } = request
     const nowMs = this.#log.timeMs(replica)
     // In a region with other sites, even the deletion of an absent key is a change, because they may hold the key.
@@ -157,12 +160,11 @@ export class Primary {
     return features.clientCopies.delayWrite(sink, replica.partition, hash)
   }
 
-  #admit(replica: Replica, region: RegionRecord, op: Operation): Durability {
+  #admit(replica: Replica, region: RegionRecord, { op, body }: WriteRequest): Durability {
     const durability = durabilityOf(op.durability, region)
     if (region.write !== undefined) requireAllowedWithStore(region, op)
-    // SETTLE ignores `minInSync`, so that pending writes still drain to the database while new ones are refused (R141).
-    const isSettle = op.opcode === Opcode.settle || op.opcode === Opcode.settleRow
-    requireWritable(this.#parts, replica, isSettle ? NO_IN_SYNC_MINIMUM : region, durability)
+    const available = requireWritable(this.#parts, replica, durability)
+    if (durability !== 'one') requireMinInSync(region, available, op, body)
     if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
       const removals = this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
       this.#parts.work.uncheckedRemovals += removals

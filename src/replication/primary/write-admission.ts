@@ -1,23 +1,32 @@
 /** Checks that a region accepts a write, and that the primary can give the write the requested durability. */
 
+import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
+import { isCheck, readAtomicMember } from '../../wire/atomic.ts'
 import { specOf } from '../../wire/operation-specs.ts'
-import { DurabilityCode, type Operation } from '../../wire/operations.ts'
+import { DurabilityCode, Opcode, Operation } from '../../wire/operations.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
+const REMOVALS: ReadonlySet<number> = new Set([
+  Opcode.delete,
+  Opcode.getAndDelete,
+  Opcode.clear,
+  Opcode.invalidate,
+])
+
 /**
  * Checks that the partition accepts writes now, and that enough replicas are reachable for the durability.
+ * @returns the number of in-sync replicas that can be reached, this node included
  * @throws CacheError UNAVAILABLE, NOT_ENOUGH_REPLICAS
  */
 export function requireWritable(
   { selfFencing, shipping }: { readonly selfFencing: SelfFencing; readonly shipping: LogShipping },
   replica: Replica,
-  region: Pick<RegionRecord, 'minInSync'>,
   durability: Durability,
-): void {
+): number {
   if (durability === 'one' && selfFencing.mayBeReplaced(replica)) {
     throw new CacheError('UNAVAILABLE', 'this node has lost contact with the cluster: use another node')
   }
@@ -25,16 +34,59 @@ export function requireWritable(
     throw new CacheError('UNAVAILABLE', 'the partition is moving to another node: try again')
   }
   const available = shipping.availableReplicaCount(replica)
-  const needed =
-    durability === 'one'
-      ? 1
-      : Math.max(region.minInSync, durability === 'all' ? replica.members.length + 1 : replica.quorum)
+  const needed = durability === 'one' ? 1 : durability === 'all' ? replica.members.length + 1 : replica.quorum
   if (available < needed) {
     throw new CacheError(
       'NOT_ENOUGH_REPLICAS',
       `${durability} needs ${needed} replicas in sync and ${available} can be reached: bring nodes back, or write with a lower durability`,
     )
   }
+  return available
+}
+
+/**
+ * Refuses a write while fewer replicas are available than the region's `minInSync`. Removals are accepted, because
+ * refusing one would leave an outdated value readable.
+ * @throws CacheError NOT_ENOUGH_REPLICAS
+ */
+export function requireMinInSync(
+  region: RegionRecord,
+  available: number,
+  op: Operation,
+  body: Uint8Array,
+): void {
+  if (available >= region.minInSync || ignoresMinInSync(region, op, body)) return
+  throw new CacheError(
+    'NOT_ENOUGH_REPLICAS',
+    `the region ${region.name} needs ${region.minInSync} replicas in sync and ${available} can be reached: bring nodes back, or accept fewer copies with \`ringcache region alter ${region.name} --min-in-sync ${available}\``,
+  )
+}
+
+function ignoresMinInSync({ write }: RegionRecord, op: Operation, body: Uint8Array): boolean {
+  switch (op.opcode) {
+    // Pending writes must still drain to the database while new ones are refused (R141).
+    case Opcode.settle:
+    case Opcode.settleRow:
+      return true
+    // With write-behind, the replicas are the only record that the row is to be deleted.
+    case Opcode.storeDeletion:
+      return write === 'through'
+    case Opcode.atomic:
+      return onlyRemoves(op, body)
+    default:
+      return REMOVALS.has(op.opcode)
+  }
+}
+
+/** Whether an atomic group consists of checks and removals. */
+function onlyRemoves(group: Operation, body: Uint8Array): boolean {
+  const reader = new ByteReader(body, group.valueStart, group.valueEnd)
+  const member = new Operation()
+  for (let left = group.count; left > 0; left--) {
+    readAtomicMember(reader, member)
+    if (!isCheck(member) && !REMOVALS.has(member.opcode)) return false
+  }
+  return true
 }
 
 /** Refuses operations that would bypass the database of a region that has one. @throws CacheError INVALID_ARGUMENT */

@@ -134,7 +134,12 @@ it('a region gets the invalid settings of a backup or export, and only valid cha
   })
   const settings = { sizeBytes: 1024, minInSync: 2 }
   await cluster.run(service.createRegion({ name: 'odd', group: '', settings }))
-  expect(await cluster.run(regions.alter('odd', { ttl: '1m' }))).toMatchObject({ ...settings, ttlMs: 60_000 })
+  expect(await cluster.run(regions.alter('odd', { ttl: '1m' }))).toMatchObject({
+    sizeBytes: 1024,
+    ttlMs: 60_000,
+  })
+  // With more than the cluster's single copy, the region would refuse every write.
+  expect(await cluster.run(regions.get('odd'))).toMatchObject({ minInSync: 1 })
   for (const change of [{ size: '2kb' }, { minInSync: 3 }])
     await expect(cluster.run(regions.alter('odd', change))).rejects.toMatchObject({
       code: 'INVALID_ARGUMENT',

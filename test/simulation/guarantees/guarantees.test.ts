@@ -18,7 +18,7 @@ const fiveNodes = (onMajorityLoss: 'serve' | 'block' = 'serve') =>
   ScriptedCluster.start({
     nodes: 5,
     node: { partitionCount: 1, onMajorityLoss },
-    regions: [{}, { name: 'strict', minInSync: 2 }],
+    regions: [{}, { name: 'lenient', minInSync: 1 }],
   })
 
 function adminOf(node: TestNode): AdminService {
@@ -39,24 +39,52 @@ describe('a write', () => {
     expect(cluster.replicas()).not.toContain(hung)
     expect(cluster.time.monotonicMs() - startMs).toBeLessThan(1500)
   })
+})
 
-  it("succeeds with only one replica left, unless the region's minInSync is 2", async () => {
+describe('the last of three replicas', () => {
+  async function lastReplica() {
     const cluster = await fiveNodes()
+    await cluster.fill(['a', 'b', 'c', 'd', 'prefix:e', 'f'], 1)
+    await cluster.fill(['tagged'], 1, { tags: ['tag'] })
     const [primary, ...followers] = cluster.replicas()
     for (const follower of followers) {
       cluster.killNode(follower)
       await cluster.time.advance(1000)
     }
     expect(cluster.replicas()).toEqual([primary])
-    const strict = cluster.cache.region('strict')
+    return cluster
+  }
+
+  it("refuses quorum writes, unless the region's minInSync is 1", async () => {
+    const cluster = await lastReplica()
+    const { cache } = cluster
     for (const durability of ['quorum', 'all'] as const) {
-      await cluster.run(cluster.cache.set(durability, 1, { ...BRIEF, durability }))
-      await expect(cluster.run(strict.set(durability, 1, { ...BRIEF, durability }))).rejects.toMatchObject({
+      await cluster.run(cache.region('lenient').set(durability, 1, { ...BRIEF, durability }))
+      await expect(cluster.run(cache.set(durability, 1, { ...BRIEF, durability }))).rejects.toMatchObject({
         code: 'NOT_ENOUGH_REPLICAS',
+        message: expect.stringContaining('ringcache region alter default --min-in-sync 1'),
       })
     }
-    await cluster.run(strict.set('one', 1, { durability: 'one' }))
-    expect(await cluster.run(strict.keys())).toEqual(['one'])
+    await expect(cluster.run(cache.atomic().delete('a').set('b', 2).execute(BRIEF))).rejects.toMatchObject({
+      code: 'NOT_ENOUGH_REPLICAS',
+    })
+    await cluster.run(cache.set('one', 1, { durability: 'one' }))
+    expect(await cluster.read(['quorum', 'all', 'one', 'a'])).toEqual([undefined, undefined, 1, 1])
+    expect(await cluster.run(cache.getOrSet('loaded', () => 2))).toBe(2)
+  })
+
+  it('accepts every kind of removal', async () => {
+    const cluster = await lastReplica()
+    const { cache } = cluster
+    await cluster.run(cache.delete('a'))
+    await cluster.run(cache.mdelete(['b']))
+    await cluster.run(cache.getAndDelete('c'))
+    await cluster.run(cache.atomic().delete('d').execute())
+    await cluster.run(cache.invalidate('pattern', 'prefix:*'))
+    await cluster.run(cache.invalidateTags('tag'))
+    expect(await cluster.run(cache.keys())).toEqual(['f'])
+    await cluster.run(cache.clear())
+    expect(await cluster.run(cache.keys())).toEqual([])
   })
 })
 

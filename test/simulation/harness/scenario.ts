@@ -7,6 +7,7 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
 import type { MembershipOptions } from '../../../src/membership/options.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
+import { defaultMinInSync } from '../../../src/topology/region-settings.ts'
 import { PAGES } from './memory-pressure.ts'
 import { MANY_WRITES, type NodeEnd } from './old-age.ts'
 import { drawSpeeds, FAST, type Speeds } from './slowness.ts'
@@ -130,7 +131,7 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
     // and search the nodes for matching entries before a clear.
     partitions: between(4, 8) + (seed % 16 === 9 ? 13 : 0),
     backlogBytes: chance(0.3) ? 4096 : MIB,
-    minInSync: chance(0.2) ? 2 : 1,
+    minInSync: chance(replicationFactor >= 3 ? 0.7 : 0.2) ? 2 : 1,
     latencyMaxMs: chance(0.3) ? 12 : 3,
     slowShare: chance(0.3) ? 0.1 : 0.01,
     clockRates: Array.from({ length: nodes }, () => (chance(0.4) ? 0.95 + uniform(random) * 0.1 : 1)),
@@ -237,6 +238,8 @@ export function regionsOf({
   // linearizability check would mistake an eviction for a lost write.
   const budget = isFull ? { sizeBytes: 4 * MIB } : {}
   const ofKeys = { minInSync: Math.min(minInSync, replicationFactor), ...budget }
+  // Regrouping may lower the factor to the scenario's `minInSync`, so no region may need more.
+  const ofOthers = { minInSync: Math.min(minInSync, defaultMinInSync(replicationFactor)) }
   return [
     ofKeys,
     { name: 'churn', maxEntries: 12, ttlMs: 0 },
@@ -245,7 +248,7 @@ export function regionsOf({
     ...(isFull ? [{ name: PAGES, policy }] : []),
     ...COLD_REGIONS,
     { name: ORDERED, sizeBytes: 64 * MIB },
-  ]
+  ].map((region) => ({ ...ofOthers, ...region }))
 }
 
 /** The memory limit of a node, if the scenario has one. */

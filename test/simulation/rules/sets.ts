@@ -19,6 +19,20 @@ async function takenOver(bench: RuleBench, lost: number): Promise<string | undef
 
 export const SET_SCHEDULES: readonly Schedule[] = [
   schedule(
+    'a write that waits for the last follower is not acknowledged when that follower leaves',
+    ['last-copy-acknowledges-nothing'],
+    { replicas: 2, region: { minInSync: 2 } },
+    async (bench) => {
+      const client = await bench.client(0)
+      await bench.write(client, 'j', 'v')
+      bench.cut(0, 1)
+      const write = client.set('k', text('v'))
+      await bench.time.advance(100)
+      bench.die(1)
+      return bench.noted(await bench.run(write)) ? 'a single copy has acknowledged a write' : undefined
+    },
+  ),
+  schedule(
     'a quorum is a majority of the in-sync set, without learners',
     ['learner-not-counted', 'set-majority'],
     { nodes: 4 },

@@ -85,6 +85,33 @@ describe('applying the regions of cluster.yaml to a running cluster', () => {
     ])
   })
 
+  describe('in a cluster whose region has minInSync 1 with three copies', () => {
+    const [unset, one, two] = [{}, { replication: { minInSync: 1 } }, { replication: { minInSync: 2 } }]
+    const used = clusterOf(fileWith(one))
+
+    it.each([undefined, unset, { replication: { factor: 2 } }])(
+      'keeps that value if the file sets none (previous file: %j)',
+      (before) => expect(planOf(fileWith(unset), used, before && fileWith(before))).toEqual([]),
+    )
+
+    it.each([
+      [two, undefined],
+      [two, unset],
+      [unset, one],
+    ])('raises that value if the file is %j and the previous file was %j', (wanted, before) => {
+      expect(planOf(fileWith(wanted), used, before && fileWith(before))).toEqual([
+        { kind: 'alter region', name: 'default', group: 'default', settings: { minInSync: 2 } },
+      ])
+    })
+  })
+
+  it("leaves the default minInSync of a new region to the cluster, whose factor may differ from the file's", () => {
+    const used = clusterOf(fileWith({ replication: { factor: 1 } }))
+    const [step] = planOf(fileWith({ regions: { pages: {} } }), used)
+    expect(step).toMatchObject({ kind: 'create region', name: 'pages' })
+    expect(step).not.toHaveProperty('settings.minInSync')
+  })
+
   it('refuses to change an immutable setting, or to require more replicas than there are', () => {
     const used = clusterOf(fileWith({ replication: { factor: 1 }, regions: { pages: {} } }))
     const planFor = (pages: object) => () => planOf(fileWith({ regions: { pages } }), used)

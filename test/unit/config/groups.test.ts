@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { differences, edits } from '../../../src/config/differences.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
+import { checkMinInSync } from '../../../src/control/rebalance/cluster-check.ts'
 import type { RegionId } from '../../../src/kernel/ids.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { makeTopology } from '../../support/clusters/topologies.ts'
@@ -111,6 +112,28 @@ describe('comparing cluster.yaml with a running cluster', () => {
       ])
     },
   )
+
+  it.each([
+    [{ factor: 3, minInSync: 1 }, 'min-in-sync-low', 2],
+    [{ factor: 2, minInSync: 2 }, 'min-in-sync-high', 1],
+  ])('gives the command that corrects the minInSync of a cluster with %j', (replication, code, usual) => {
+    const topology = createdWith({ replication })
+    expect(differences(configOf({ replication: { factor: replication.factor } }), topology)).toEqual([])
+    expect(checkMinInSync(topology, [])).toMatchObject([
+      { code, commands: [`ringcache region alter default --min-in-sync ${usual}`] },
+    ])
+    expect(checkMinInSync(topology, ['default'])).toEqual([])
+  })
+
+  it.each([
+    [1, 1],
+    [2, 1],
+    [3, 2],
+  ])('a new cluster with %i copies gets minInSync %i, and no finding about it', (factor, minInSync) => {
+    const topology = createdWith({ replication: { factor } })
+    expect(topology.regions).toMatchObject([{ minInSync }])
+    expect(checkMinInSync(topology, [])).toEqual([])
+  })
 
   it('names the edited YAML sections that need a node restart, without showing their values', () => {
     const edited = configOf({ memory: { limit: '2gb' }, replication: { factor: 2, onMajorityLoss: 'block' } })
