@@ -32,7 +32,7 @@ export function recoverCommand(): Command {
         )
       if (force) {
         const reply = await admin.forceRecovery(dryRun ? { dryRun } : { acceptLoss: true })
-        print(options, reply, () => `${planText(reply)}\n\n${dryRun ? beforeText(reply) : afterText(reply)}`)
+        print(options, reply, () => `${planText(reply)}\n\n${dryRun ? beforeText(reply) : RECOVERED_TEXT}`)
         report(SECOND_CLUSTER)
         return
       }
@@ -50,13 +50,6 @@ const SECOND_CLUSTER =
 
 const RECOVERED_TEXT =
   'The cluster is recovered, and serves within seconds. Start the lost nodes with empty data directories, and run `ringcache cluster safe --wait`.'
-
-const LONE_SURVIVOR_TEXT =
-  'Until a second node has its copies, regions with `minInSync: 2` accept only reads and removals. To write to one before that, run `ringcache region alter REGION --min-in-sync 1`.'
-
-function afterText({ survivors }: ForceRecoveryReply): string {
-  return survivors.length === 1 ? `${RECOVERED_TEXT} ${LONE_SURVIVOR_TEXT}` : RECOVERED_TEXT
-}
 
 function beforeText({ lost }: ForceRecoveryReply): string {
   const stopped = lost.length === 0 ? '' : ` Make sure that these nodes are stopped: ${lost.join(', ')}.`

@@ -140,7 +140,7 @@ async function acquire(
     if (heldLock !== undefined) return heldLock
     const text = wouldDeadlock()
       ? `${method} of ${quoteKey(key)} would wait for itself: it is called inside withLock of this key, or of one that its holder waits for. Locks are not reentrant: pass the lock on, and take several in one order`
-      : `${locks.holds(address) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): hold it for a shorter time, split it into several locks, or raise waitTimeout. Another cause is a restart of all nodes that held the key, after which no lock is granted for ${LOCK_TTL_MS_MAX / 1000} s`
+      : `${locks.holds(address) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): hold it for a shorter time, split it into several locks, or raise waitTimeout. Another cause is a restart of all nodes that held the key, after which no lock is granted for ${LOCK_TTL_MS_MAX / 1000} s. Nor is one granted while fewer replicas are in sync than the region's minInSync`
     throw new CacheError('LOCK_TIMEOUT', text)
   } catch (error) {
     return rejectWithCallers(calls.failure(error, method, key))

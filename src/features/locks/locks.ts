@@ -14,6 +14,7 @@
  * over the locks of another node in any case, because their holders rely on them.
  */
 
+import { minInSyncOf } from '../../replication/primary/write-admission.ts'
 import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -418,7 +419,8 @@ export class Locks {
   }
 
   #mayGrant(replica: Replica, regionId: number, nowMs: number): boolean {
-    const replicasNeeded = Math.max(this.#parts.regions.get(regionId)?.minInSync ?? 1, replica.quorum)
+    const region = this.#parts.regions.get(regionId)
+    const replicasNeeded = Math.max(region === undefined ? 1 : minInSyncOf(region, replica), replica.quorum)
     return (
       this.#mayLog(replica) &&
       this.#parts.shipping.availableReplicaCount(replica) >= replicasNeeded &&

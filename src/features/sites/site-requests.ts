@@ -91,7 +91,7 @@ export class SiteRequests {
     else {
       const available = requireWritable(replicator, replica, 'quorum')
       if (op.opcode === Opcode.copy) {
-        requireMinInSync(link.region, available, op, body)
+        requireMinInSync(link.region, replica, available, op, body)
         this.#copyEntryToSites(replica, link, decode(COPY_REQUEST, request), op, answer)
       } else {
         answer.payload = this.#runTagStreamOperation(replica, link, op.opcode, request)

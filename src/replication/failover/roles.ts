@@ -87,7 +87,7 @@ export class Roles {
     mustAskMembers: boolean,
   ): void {
     this.#self = self
-    const { engine, failover, spares } = this.#parts
+    const { engine, failover, spares, topology } = this.#parts
     let replica = this.#parts.replicas.get(partition)
     const { partitionEpoch, primary, inSync } = record
     if (replica !== undefined && hasNewIndex) {
@@ -132,6 +132,7 @@ export class Roles {
         if (replica.primary !== self) this.#recordLeaseEnd(replica)
         const takeover = failover.createTakeover(replica, record, previousRecord)
         this.enter(replica, partitionEpoch, { kind: 'taking-over', takeover }, self, inSync)
+        replica.isLoneSurvivor = topology.current?.nodes.filter(({ state }) => state !== 'gone').length === 1
         failover.startTakeover(replica, record)
         return
       }

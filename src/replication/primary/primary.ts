@@ -164,7 +164,7 @@ export class Primary {
     const durability = durabilityOf(op.durability, region)
     if (region.write !== undefined) requireAllowedWithStore(region, op)
     const available = requireWritable(this.#parts, replica, durability)
-    if (durability !== 'one') requireMinInSync(region, available, op, body)
+    if (durability !== 'one') requireMinInSync(region, replica, available, op, body)
     if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
       const removals = this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
       this.#parts.work.uncheckedRemovals += removals

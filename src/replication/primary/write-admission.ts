@@ -45,17 +45,26 @@ export function requireWritable(
 }
 
 /**
+ * Returns the replicas that a write to the region needs in this partition. An operator who has forced a recovery on a
+ * single node has chosen to go on with one copy. That does not extend to write-behind, whose writes exist nowhere else.
+ */
+export function minInSyncOf({ minInSync, write }: RegionRecord, replica: Replica): number {
+  return replica.isLoneSurvivor && write !== 'behind' ? 1 : minInSync
+}
+
+/**
  * Refuses a write while fewer replicas are available than the region's `minInSync`. Removals are accepted, because
  * refusing one would leave an outdated value readable.
  * @throws CacheError NOT_ENOUGH_REPLICAS
  */
 export function requireMinInSync(
   region: RegionRecord,
+  replica: Replica,
   available: number,
   op: Operation,
   body: Uint8Array,
 ): void {
-  if (available >= region.minInSync || ignoresMinInSync(region, op, body)) return
+  if (available >= minInSyncOf(region, replica) || ignoresMinInSync(region, op, body)) return
   throw new CacheError(
     'NOT_ENOUGH_REPLICAS',
     `the region ${region.name} needs ${region.minInSync} replicas in sync and ${available} can be reached: bring nodes back, or accept fewer copies with \`ringcache region alter ${region.name} --min-in-sync ${available}\``,

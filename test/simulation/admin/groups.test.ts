@@ -46,7 +46,8 @@ async function withUsers(nodes = 4) {
     nodes: ['node-3', 'node-4'] as NodeId[],
   }
   const groups = [{ name: 'default', replicationFactor: 3, partitionCount: 4 }, users]
-  const regions = [{}, { name: 'users', group: 'users' }]
+  // Some tests lower the factor of the default group, and then kill a node.
+  const regions = [{ minInSync: 1 }, { name: 'users', group: 'users' }]
   const opened = await openOwnCluster({ region: 'users' }, { nodes, node: { groups }, regions })
   await opened.run(opened.cache.mset(ENTRIES))
   return { ...opened, admin: adminOf(opened.cluster) }

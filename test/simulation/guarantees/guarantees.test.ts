@@ -88,6 +88,20 @@ describe('the last of three replicas', () => {
   })
 })
 
+it('the only survivor of a forced recovery accepts writes until its partition has had a second copy', async () => {
+  const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
+  const [survivor, ...lost] = cluster.replicas()
+  for (const node of lost) cluster.killNode(node)
+  await cluster.time.advance(500)
+  await cluster.run((survivor.core as NodeCore).recovery.forceRecovery({ dryRun: false }))
+  await cluster.time.advance(5000)
+  await cluster.fill(['key'], 1)
+  cluster.startNode(cluster.addNode())
+  const replica = cluster.plane(survivor).replicator.replica(0)
+  await cluster.waitFor(() => replica?.members.length === 1)
+  expect(replica?.isLoneSurvivor).toBe(false)
+})
+
 it('a region that is switched to linearizable reads confirms each read with a follower', async () => {
   const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
   const [primary, ...followers] = cluster.replicas()

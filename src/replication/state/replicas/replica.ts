@@ -147,6 +147,11 @@ export class Replica {
   restartedAt: Position | undefined
   /** At the primary: `commitSequence` when a learner was last promoted. That learner may lack older log records. */
   promotedSequence = 0
+  /**
+   * Whether the partition has started over in a cluster of one node, as after a forced recovery, and has had no
+   * follower since.
+   */
+  isLoneSurvivor = false
   /** Whether another node had a copy in an earlier epoch. */
   hadCopies = false
   /** Monotonic time at which a client last read this partition's log to watch for changes. */
@@ -262,6 +267,7 @@ export class Replica {
     this.#members = leads ? createMembers(this, inSync, 'probing') : NO_MEMBERS
     if (!leads) this.#learners = NO_MEMBERS
     this.isDisputed &&= staysPrimary
+    this.isLoneSurvivor &&= staysPrimary && inSync.length === 1
     if (!staysPrimary) this.promotedSequence = 0
     else {
       if (this.#learners.some(({ node }) => inSync.includes(node)))
