@@ -14,7 +14,6 @@
  * over the locks of another node in any case, because their holders rely on them.
  */
 
-import { minInSyncOf } from '../../replication/primary/write-admission.ts'
 import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -30,6 +29,7 @@ import {
 import { NO_NUMBER, type ReplicationLog } from '../../replication/log/replication-log.ts'
 import type { LinearizableReads } from '../../replication/primary/linearizable-reads.ts'
 import type { PendingOutcomes } from '../../replication/primary/pending-outcomes.ts'
+import { minInSyncOf } from '../../replication/primary/write-admission.ts'
 import type { Outcome } from '../../replication/state/clients/outcome.ts'
 import type { SelfFencing } from '../../replication/state/cluster/self-fencing.ts'
 import type { NodeState } from '../../replication/state/node-state.ts'

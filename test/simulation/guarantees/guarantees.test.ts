@@ -41,7 +41,7 @@ describe('a write', () => {
   })
 })
 
-describe('the last of three replicas', () => {
+describe('a write after the failure of two replicas', () => {
   async function lastReplica() {
     const cluster = await fiveNodes()
     await cluster.fill(['a', 'b', 'c', 'd', 'prefix:e', 'f'], 1)
@@ -55,7 +55,7 @@ describe('the last of three replicas', () => {
     return cluster
   }
 
-  it("refuses quorum writes, unless the region's minInSync is 1", async () => {
+  it("succeeds with only one replica left, unless the region's minInSync is 2", async () => {
     const cluster = await lastReplica()
     const { cache } = cluster
     for (const durability of ['quorum', 'all'] as const) {
@@ -73,7 +73,7 @@ describe('the last of three replicas', () => {
     expect(await cluster.run(cache.getOrSet('loaded', () => 2))).toBe(2)
   })
 
-  it('accepts every kind of removal', async () => {
+  it('succeeds if it is a removal of any kind', async () => {
     const cluster = await lastReplica()
     const { cache } = cluster
     await cluster.run(cache.delete('a'))

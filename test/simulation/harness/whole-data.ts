@@ -24,7 +24,7 @@ import { partitionOfKey } from './partition-history.ts'
  * The regions of the cold (rarely written) entries. Their budgets protect the entries from eviction in a full cluster.
  */
 export const COLD_REGIONS: readonly Partial<BootstrapRegion>[] = [
-  { name: COLD, sizeBytes: 64 * 2 ** 20 },
+  { name: COLD, sizeBytes: 64 * 2 ** 20, minInSync: 1 },
   { name: COLD_ROWS, write: 'behind', sizeBytes: 64 * 2 ** 20, maxPendingBytes: 64 * 2 ** 20, minInSync: 1 },
 ]
 

@@ -325,6 +325,10 @@ export async function recordConversation(
   await time.advance(BEGIN_MS - time.monotonicMs())
   const peer = new Peer(node)
   await time.advance(0)
+  // No time passes for a heartbeat, and the node would delay its answers to reads without a lease.
+  core.dataPlane?.replicator.shipping.probeAll()
+  await time.advance(0)
+  peer.received.length = 0
   const network = new LoopbackNetwork(time)
   network.listen(ADDRESS_B, (service, stream) => core.accept(service, stream, { address: 'client' }))
   const ear = new FrameRecorder(network.dialer(), version)
