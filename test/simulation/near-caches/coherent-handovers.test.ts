@@ -14,7 +14,8 @@ async function open() {
   const cluster = await createTestCluster({
     nodes: 5,
     node: { partitionCount: 1 },
-    regions: [{ coherent: true }],
+    // Some tests write after two of the three replicas have gone.
+    regions: [{ coherent: true, minInSync: 1 }],
   })
   onTestFinished(() => cluster.close())
   const reader = await cluster.connect({ nearCache: { maxStaleness: 10_000 } }, 'reader')
