@@ -2,7 +2,7 @@
 another tool. */}}
 {{- define "ringcache.warnings" -}}
 {{- $known := splitList " " "global enabled replicas replicaCount image memoryMiB cpu resources stopTimeoutSeconds storage config secrets zones serviceMonitor clusterDomain listenHost ports env extraVolumes extraVolumeMounts serviceAccount podSecurityContext securityContext priorityClassName podLabels podAnnotations jobSidecar nodeSelector tolerations affinity" -}}
-{{- $sections := dict "image" "repository tag version pullPolicy pullSecrets" "resources" "requests limits" "storage" "size className" "secrets" "tls auth" "zones" "enabled label" "serviceMonitor" "enabled interval labels" "ports" "grpc http" "serviceAccount" "create name annotations" -}}
+{{- $sections := dict "image" "repository tag pullPolicy pullSecrets" "resources" "requests limits" "storage" "size className" "secrets" "tls auth" "zones" "enabled label" "serviceMonitor" "enabled interval labels" "ports" "grpc http" "serviceAccount" "create name annotations" -}}
 {{- $meant := dict "memory" "memoryMiB" "memorymb" "memoryMiB" "persistence" "storage" "storage.storageclass" "storage.className" "storage.storageclassname" "storage.className" "extraenv" "env" "extraenvvars" "env" "imagepullsecrets" "image.pullSecrets" "containersecuritycontext" "securityContext" "securitycontext.fsgroup" "podSecurityContext.fsGroup" "volumes" "extraVolumes" "volumemounts" "extraVolumeMounts" "access" "config.access" "regions" "config.regions" -}}
 {{- range $known }}{{ $_ := set $meant (lower .) . }}{{ end -}}
 {{- $unread := list -}}
