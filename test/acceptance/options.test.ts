@@ -108,7 +108,7 @@ const STEPS: Calls = {
 }
 const BATCHED: Calls = {
   ...STEPS,
-  ...callsWithArgument('k', 'delete', 'touch', 'getAndDelete'),
+  ...callsWithArgument('k', 'delete', 'evict', 'touch', 'getAndDelete'),
   expire: [['k', '1m']],
 }
 const PARTITIONED: Calls = {

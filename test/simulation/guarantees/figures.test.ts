@@ -192,7 +192,9 @@ describe.each(['its timeout', 'a signal'])('a call that is ended by %s', (ending
   ]
 
   it.each(CALLS)('shows in the latencies, the slow calls and the errors: %s', async (_, call, errors) => {
-    const { cluster, cache, run, time, failure } = await openOwnCluster({ compression: false })
+    // In a region with `keepAfterLoss`, the client does not repeat a failed delete, which would be a second call.
+    const regions = [{ keepAfterLoss: true }]
+    const { cluster, cache, run, time, failure } = await openOwnCluster({ compression: false }, { regions })
     await run(cache.set('large', LARGE))
     const release = cluster.network.hold(
       ({ from, to, type }) => from !== 'app' && (to !== 'app' || type === FrameType.value),

@@ -13,7 +13,7 @@ import {
 } from '../../../src/testing/test-cluster.ts'
 import { adminOf } from '../../support/sites/sites.ts'
 
-type TestSite = Omit<Site, 'cache'> & { readonly cache: Cache; readonly cluster: TestCluster }
+type TestSite = Omit<Site, 'cache'> & { readonly cache: Cache }
 
 const WITH_CARTS = [{}, { name: 'carts', ttlMs: 600_000, sites: {} }]
 /** A list of regions in which `pages` has the region id that `carts` has in the other sites. */
@@ -21,6 +21,7 @@ const OTHER_ORDER = [{}, { name: 'pages' }, { name: 'carts' }]
 
 /** A set of test sites on a shared virtual clock, by default with one node each. */
 class World {
+  readonly #clusters = new Map<TestSite, TestCluster>()
   #first: TestCluster | undefined
   #count = 0
   /**
@@ -44,7 +45,13 @@ class World {
     const admin = adminOf(cluster, (method) => {
       if (!method.startsWith('list') && --this.failing === 0) throw new CacheError('INTERNAL', 'interrupted')
     })
-    return { name, cluster, admin, cache: await cluster.connect(), address: `${name}:7401` }
+    const site = { name, admin, cache: await cluster.connect(), address: `${name}:7401` }
+    this.#clusters.set(site, cluster)
+    return site
+  }
+
+  clusterOf(site: TestSite): TestCluster {
+    return this.#clusters.get(site) ?? expect.fail('the site is of another world')
   }
 
   run<T>(promise: Promise<T>): Promise<T> {
@@ -99,17 +106,18 @@ it('addSite finishes only once every primary of the new site has the list of sit
   const world = new World()
   const eu = await world.site('eu', WITH_CARTS, 12)
   const us = await world.site('us', WITH_CARTS, 12, 3)
-  const [, , slow] = us.cluster.nodes
+  const cluster = world.clusterOf(us)
+  const [, , slow] = cluster.nodes
   if (slow === undefined) throw new Error('three nodes are needed')
   const knows = () => slow.core?.dataPlane?.topology.regions.at(-1)?.sites?.members.length === 2
   // Cut off the slow node from within `clear`, which `addSite` calls just before it stores the list of sites.
   const clear = async () => {
-    for (const { nodeId } of us.cluster.nodes) us.cluster.network.cut(nodeId, slow.nodeId)
+    for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, slow.nodeId)
   }
   const cache = { region: () => ({ clear }) }
 
   await world.run(addSite({ ...us, cache }, [eu]))
-  const { nodes, partitions } = us.cluster.nodes[0]?.core?.dataPlane?.topology ?? {}
+  const { nodes, partitions } = cluster.nodes[0]?.core?.dataPlane?.topology ?? {}
   const leads = partitions?.some(({ primary }) => nodes?.[primary]?.nodeId === slow.nodeId)
   expect({ knows: knows(), leads }).toEqual({ knows: false, leads: false })
 })
