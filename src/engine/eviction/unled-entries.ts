@@ -53,7 +53,10 @@ export function* evictUnled(
     yield* visit(engine, partitions, region.id, sampleEnd, (e) => ages.push(ageOf(e)))
     const ageMin = ages.sort((a, b) => b - a)[Math.floor((ages.length * roundBytes) / region.bytes)]
     yield* visit(engine, partitions, region.id, HASH_END, (e) => {
-      if (roundBytes <= 0 || (ageMin !== undefined && ageOf(e) < ageMin)) return
+      // Entries beyond the cut-off go even after the round has its bytes. Otherwise the oldest entries of the last
+      // partition could be spared.
+      const excessMs = ageMin === undefined ? 0 : ageOf(e) - ageMin
+      if (excessMs < 0 || (excessMs === 0 && roundBytes <= 0)) return
       const entryBytes = engine.entryBytes(e)
       roundBytes -= entryBytes
       leftBytes -= entryBytes
