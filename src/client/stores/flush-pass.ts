@@ -119,14 +119,26 @@ export class FlushPass {
    * Flushes these partitions. It records errors in the fields and never rejects.
    * @param signal fires when the process may no longer write to the store
    */
-  async run(partitions: readonly number[], signal?: AbortSignal): Promise<void> {
+  run(partitions: readonly number[], signal?: AbortSignal): Promise<void> {
+    return this.#flush(this.#listBatches(partitions), signal)
+  }
+
+  /** Flushes one record instead of whole partitions. It records errors in the fields and never rejects. */
+  runFor(record: PendingRecord): Promise<void> {
+    return this.#flush([[record]].values(), undefined)
+  }
+
+  /** @param batches an iterator that all workers share */
+  async #flush(
+    batches: AsyncIterable<readonly PendingRecord[]> | IterableIterator<readonly PendingRecord[]>,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
     let stampOf: (version: Version) => bigint
     try {
       stampOf = await this.#parts.link.stampFunctionFor(this.#owner)
     } catch (error) {
       return this.#onStoreFailure([], error)
     }
-    const batches = this.#listBatches(partitions)
     const work = async (): Promise<void> => {
       for await (const batch of batches) {
         await this.#flushBatch(batch, stampOf, signal).catch((error) => this.#noteError(toCacheError(error)))

@@ -4,6 +4,7 @@
  *
  * - If the key has no record, or a record with the same columns, the write takes one round trip.
  * - Otherwise the writer reads the record, and sends the merged row on the condition that the record is unchanged.
+ * - A record from before a loss of data is flushed first, under its own stamp, because the row may be newer.
  * - A permanently refused record is replaced and not merged, because its write would never have reached the table.
  */
 
@@ -15,7 +16,7 @@ import { Codec } from '../../wire/operations.ts'
 import type { WriteOutcome } from '../calls/mutation.ts'
 import type { RawValue } from '../codecs/raw-value.ts'
 import type { SetOptions } from '../options/client-options.ts'
-import type { FlushParts } from './flush-pass.ts'
+import { type FlushParts, FlushPass } from './flush-pass.ts'
 import { type RecordWithValue, TEMPORARY_REASON_PREFIX } from './pending-records.ts'
 import { columnBitsOf, formatNote, parseNote } from './record-note.ts'
 import { isRow, membersOf } from './row-format.ts'
@@ -56,11 +57,28 @@ export async function writeToTable(parts: FlushParts, write: TableWrite): Promis
       await sleep(core.scheduler, backoffMs(CONFLICT_BACKOFF, conflicts - 1, core.random), options?.signal)
     const record = await parts.records.read(key, options)
     const { replaced } = attempt.amendment
-    // If the node refused a merge although the record is unchanged, the record predates a loss of data. Ignore it.
-    const hasNothingToMerge =
-      record === undefined || (replaced !== undefined && compareVersions(replaced, record.valueVersion) === 0)
-    attempt = hasNothingToMerge ? withoutMerging(parts, write) : await mergeWithRecord(record, parts, write)
+    // If the node refused a merge although the record is unchanged, the record predates a loss of data.
+    const isFromBeforeLoss =
+      record !== undefined && replaced !== undefined && compareVersions(replaced, record.valueVersion) === 0
+    if (isFromBeforeLoss) await flushFirst(record, parts)
+    attempt =
+      record === undefined || isFromBeforeLoss
+        ? withoutMerging(parts, write)
+        : await mergeWithRecord(record, parts, write)
   }
+}
+
+/** Stores a record from before a loss of data. @throws CacheError UNAVAILABLE if the record stays pending */
+async function flushFirst(record: RecordWithValue, parts: FlushParts): Promise<void> {
+  const pass = new FlushPass(parts, 'behind', 'complete')
+  await pass.runFor({ ...record, isFromBeforeLoss: true })
+  const cause = pass.error ?? pass.postponementError
+  if (cause === undefined) return
+  throw new CacheError(
+    'UNAVAILABLE',
+    `a write of ${quoteKey(record.key)} from before a restart of the cluster must reach the database first, and has not (${cause.message}): try again when the database works`,
+    { cause },
+  )
 }
 
 function withoutMerging({ link }: FlushParts, { value, members }: TableWrite): MergedWrite {

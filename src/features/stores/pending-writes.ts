@@ -209,11 +209,18 @@ export class PendingWrites {
     }
   }
 
-  /** Whether AMEND may replace the record. A record from before a data loss is ignored: the row may be newer (R143). */
+  /**
+   * Whether AMEND may replace the record. A record from before a data loss cannot be merged, because its columns would
+   * get a new stamp although the row may be newer. The client flushes such a record first (R150).
+   */
   #mayAmend(write: Write, record: EntryIndex, note: Uint8Array): boolean {
     const { engine } = this.#parts
     const { replacedEpoch, replacedSequence } = write.op
-    if (record === NO_ENTRY || this.#isFromBeforeLoss(write, record)) return replacedEpoch === 0
+    if (record === NO_ENTRY) return replacedEpoch === 0
+    if (this.#isFromBeforeLoss(write, record))
+      return (
+        replacedEpoch === 0 && (engine.carries(record, note) || engine.carries(record, STATE_TAGS.failed))
+      )
     if (replacedEpoch === 0) return engine.carries(record, note)
     return engine.valueEpoch(record) === replacedEpoch && engine.valueSequence(record) === replacedSequence
   }

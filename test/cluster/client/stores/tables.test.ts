@@ -262,7 +262,7 @@ describe('unflushed write-behind writes to a database table', () => {
   })
 
   it.each(['after', 'during'])(
-    'a write %s a cluster restart discards the unflushed write that was restored from a snapshot',
+    'a write %s a cluster restart first flushes the write that was restored from a snapshot',
     async (when) => {
       const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
       const node = { snapshots, onMajorityLoss: 'serve', partitionCount: 1 } as const
@@ -283,6 +283,7 @@ describe('unflushed write-behind writes to a database table', () => {
         return this.read(...all)
       })
       const begun = when === 'during' ? write() : undefined
+      if (begun === undefined) read.mockRestore()
       await time.advance(10)
       for (const one of cluster.nodes) cluster.killNode(one)
       for (const one of cluster.nodes) cluster.startNode(one)
@@ -291,7 +292,26 @@ describe('unflushed write-behind writes to a database table', () => {
       expect(await own.records('pending')).toHaveLength(1)
       resume()
       await run(begun ?? write())
-      await expectRow(own, { ...ADA, city: 'Rome' })
+      await expectRow(own, { ...ADA, name: 'in the snapshot', city: 'Rome' })
     },
   )
+
+  it('a write that a crash has restored does not overwrite a later one that reached the table', async () => {
+    const snapshots = { intervalMs: 3_600_000, onStop: true, keepFulls: 1, bytesPerSecond: 0 }
+    const node = { snapshots, partitionCount: 1 }
+    const own = await openTable('behind', { options: { flushInterval: '1h' }, cluster: { nodes: 1, node } })
+    const { users, cluster, run } = own
+    const [only = expect.fail()] = cluster.nodes
+    await run(users.set('a', { name: 'in the snapshot' }))
+    await run(Promise.resolve(only.core?.snapshots?.save()))
+    await run(users.set('a', { name: 'flushed' }))
+    await run(users.flush())
+    cluster.killNode(only)
+    cluster.startNode(only)
+    await cluster.waitFor(() => cluster.isServing(), 60_000)
+    await own.time.advance(2000)
+    expect(await own.records('pending')).toHaveLength(1)
+    await run(users.set('a', { city: 'Rome' }, { timeout: '30s' }))
+    await expectRow(own, { ...ADA, name: 'flushed', city: 'Rome' })
+  })
 })
