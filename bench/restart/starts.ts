@@ -4,7 +4,7 @@
  * connects while the nodes start, and the time to import the client's code is not counted.
  *
  * - *new cluster* is the time from the start of all processes to the first acknowledged write.
- * - *whole cluster* is measured in the same way, but all nodes were killed and must load their data from snapshots.
+ * - *whole cluster* is measured in the same way, but all nodes were stopped and must load their data from snapshots.
  *   Every key is then read.
  * - *one node* is the time until a killed and restarted node is in sync in every partition, and until it is again the
  *   primary of as many partitions as before.
@@ -156,7 +156,8 @@ class Starts {
 
   async restartAll(): Promise<{ readonly firstWrite: number; readonly allRead: number }> {
     const { connect } = await fromDist<{ connect: Connect }>(this.#options.build, 'index.js')
-    await Promise.all(this.#nodes.map((node) => node.kill()))
+    // The nodes stop in order, because a crash would leave the cache empty.
+    await Promise.all(this.#nodes.map((node) => node.stop()))
     const beganMs = nowMs()
     const starting = Promise.all(this.#nodes.map((node) => node.start()))
     const [firstWrite] = await Promise.all([this.#firstWrite(connect, beganMs), starting])

@@ -630,8 +630,9 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     if (!isStored) {
       const encode = (): Uint8Array => this.#topologyLog.encoded
       // Changes of settings are synced to disk even on a node that has not voted for them, because that node may be the
-      // only survivor of a power loss.
-      const sync = last === undefined || last.changes.some(isSetting)
+      // only survivor of a power loss. The stored feature level decides whether the next start trusts the snapshots (R178).
+      const sync =
+        last === undefined || last.changes.some((one) => isSetting(one) || one.kind === 'LevelRaised')
       this.#store?.saveRecord(topology, encode, { sync }).catch((error: unknown) => {
         log.error('the topology could not be stored', { reason: toCacheError(error).message })
       })

@@ -30,7 +30,7 @@ interface CopiesRequest {
 }
 
 interface Copy extends LoadedPosition {
-  /** The process that saved this copy during an orderly stop, and the replicas that the partition had then. */
+  /** The process that saved this copy during an orderly stop. */
   readonly stoppedBy?: StoppedProcess
 }
 
@@ -41,7 +41,9 @@ interface CompleteCopies {
 const POSITION = { partition: is.count, epoch: is.number, sequence: is.number }
 const isCopy = is.recordOf<Copy>({
   ...POSITION,
-  stoppedBy: is.optional(is.recordOf({ incarnation: is.text, members: is.texts })),
+  stoppedBy: is.optional(
+    is.recordOf({ incarnation: is.text, members: is.texts, resumedAt: is.optional(is.count) }),
+  ),
 })
 
 /** The call between nodes that asks for the copies of the partitions `from` to `to`, exclusive. */
@@ -204,21 +206,16 @@ export class CopyPositions {
     surveyed: ReadonlyMap<string, NodeCopies>,
   ): Promise<string[]> {
     const copiesOfNodes = [...surveyed.values()]
-    const stoppedIncarnations = new Set(
-      copiesOfNodes.flatMap(({ ends }) =>
-        [...ends.values()].flatMap(({ stoppedBy }) => stoppedBy?.incarnation ?? []),
-      ),
-    )
-    if (stoppedIncarnations.size === 0) return []
     const everyNode = topology.nodes.map((_, index) => index)
     const completeHolders = topology.partitions.map(({ recoveredAt }, partition) => {
-      const stops = copiesOfNodes.flatMap(({ ends }) => {
-        const copy = ends.get(partition)
-        // A copy from before the last start-over does not count: it lacks the record that cleared or resumed the
-        // partition.
-        return copy?.stoppedBy !== undefined && copy.epoch >= recoveredAt ? copy.stoppedBy : []
+      const savers = copiesOfNodes.flatMap(({ ends }) => {
+        const { epoch = 0, stoppedBy } = ends.get(partition) ?? {}
+        // A copy from before the last start-over lacks the record that cleared the partition. It counts only if that
+        // start-over had nothing to clear.
+        const counts = epoch >= recoveredAt || stoppedBy?.resumedAt === recoveredAt
+        return stoppedBy !== undefined && counts ? stoppedBy.incarnation : []
       })
-      return isLogComplete(topology, partition, stops, stoppedIncarnations)
+      return isLogComplete(topology, partition, savers)
         ? this.newestHolders(topology, partition, everyNode)
         : []
     })

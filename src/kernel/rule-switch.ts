@@ -445,7 +445,7 @@ export const RULES = [
   'through-waits',
   /** A client takes ownership of another client's abandoned write-through before finishing it (R140). */
   'adopt-first',
-  /** A partition that restarts after a data loss drops its cached database rows (R143). */
+  /** A partition that restarts after a data loss drops the entries that may be outdated (R143, R176). */
   'clear-after-loss',
   /**
    * A write to some columns of a row (AMEND) must not discard the columns of an earlier write that is still pending. It

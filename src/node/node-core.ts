@@ -49,6 +49,7 @@ import { callMetricsModule } from './call-metrics.ts'
 import { ClientSessions } from './client-sessions.ts'
 import { DiskWatch } from './conditions/disk-watch.ts'
 import { NodeConditions } from './conditions/node-conditions.ts'
+import { reportEmptying } from './events/emptied-event.ts'
 import { maintenanceModule } from './jobs/maintenance.ts'
 import { NodeJobs } from './jobs/node-jobs.ts'
 import { LastComparison } from './last-comparison.ts'
@@ -516,6 +517,7 @@ export class NodeCore implements NodeContext {
         cluster: this.control,
         calls: this.control.calls,
         differed: (difference) => this.replicaChecks.recordDifference(difference),
+        emptied: (emptying) => reportEmptying(this.ports, this.options.nodeId, emptying),
         brokenRules: this.ports.brokenRules,
       })
       this.#plane = plane

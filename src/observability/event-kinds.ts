@@ -12,6 +12,7 @@ export type EventKind =
   | 'node.recovered'
   | 'cluster.failover'
   | 'cluster.reset'
+  | 'cluster.emptied'
   | 'cluster.resumed'
   | 'replicas.differed'
   | 'rebalance.started'
@@ -83,7 +84,14 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
     severity: 'error',
     meaning:
       'partitions lost so many copies at once that they continue from the best one left, from a snapshot, or empty',
-    advice: 'expect misses and older values. Restore a backup if the entries cannot be loaded again',
+    advice:
+      'expect misses, and older values in regions with `keepAfterLoss`. Restore a backup if the entries cannot be loaded again',
+  },
+  'cluster.emptied': {
+    severity: 'warning',
+    meaning:
+      'a node removed the entries of partitions that were reset, because they may be outdated. `details.entries` counts them, and the message says why',
+    advice: 'expect misses. Give a region `keepAfterLoss` if an old value is better than none there',
   },
   'cluster.resumed': {
     severity: 'info',

@@ -39,6 +39,7 @@ import { Failover } from './failover/failover.ts'
 import { PrimaryMoves } from './failover/primary-moves.ts'
 import { Roles } from './failover/roles.ts'
 import { SilenceWatch } from './failover/silence-watch.ts'
+import { type Emptying, StartOvers } from './failover/start-overs.ts'
 import { FollowerAnswers } from './follower-answers.ts'
 import { FollowerServices } from './follower-services.ts'
 import { HEARTBEAT_MS } from './followers/alternating-heartbeats.ts'
@@ -123,6 +124,8 @@ export interface ReplicatorPorts {
   read(regionId: number, isHit: boolean): void
   /** Called when two replicas of a partition turn out to differ. */
   readonly differed?: ((difference: Difference) => void) | undefined
+  /** Called when partitions have started over without entries that may have been outdated. */
+  readonly emptied?: ((emptying: Emptying) => void) | undefined
   /** The timer that expires, evicts and compacts entries. Every change of the engine wakes it. */
   readonly maintenance?: SleepingTimer
   /** Connects to the control plane. Without it, the topology never changes. */
@@ -162,6 +165,7 @@ export class Replicator {
   readonly room: EntryRoom
   readonly primary: Primary
   readonly spares: SpareCopies
+  readonly startOvers: StartOvers
   /** Copies partitions to other nodes, and compares replicas. */
   readonly catchUp: {
     readonly syncs: SyncSource
@@ -338,8 +342,11 @@ export class Replicator {
     const follower = new LogFollower({ ...state, applier, largeValues: largeValuesIn, log })
     const proposals = new ChangeBatcher(scheduler, (change) => cluster.propose(change))
     const { replicaTimeoutMs } = options
+    const startOvers = new StartOvers(state, ports.emptied)
+    this.startOvers = startOvers
     const failover = new Failover({
       ...state,
+      startOvers,
       cluster,
       proposals,
       follower,
@@ -352,6 +359,7 @@ export class Replicator {
     this.spares = spares
     const roles = new Roles({
       ...state,
+      startOvers,
       spares,
       shipping,
       reads,

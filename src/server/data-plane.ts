@@ -46,6 +46,7 @@ export interface DataPlanePorts {
   readonly cluster?: ClusterPort
   readonly calls?: NodeCalls
   readonly differed?: ReplicatorPorts['differed']
+  readonly emptied?: ReplicatorPorts['emptied']
   readonly brokenRules?: BrokenRules | undefined
 }
 
@@ -114,6 +115,7 @@ export class DataPlane<Features extends PlanePorts = PlanePorts> {
         maintenance: this.maintenance.timer,
         cluster: ports.cluster,
         differed: ports.differed,
+        emptied: ports.emptied,
         brokenRules: ports.brokenRules,
       },
       {

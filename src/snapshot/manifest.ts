@@ -41,10 +41,15 @@ export interface SnapshotPosition {
   /** The time on the partition's own clock, which may differ from the node's wall clock. */
   readonly clockMs: number
   /**
-   * The state needed to resume replication to other sites after a restart. It is present only in a snapshot taken at
-   * shutdown, after the node has stopped accepting writes. `log` is in base64.
+   * The mark of an orderly stop (`SavedStop` in replication/state/replicas/spare-copies.ts). It is present only in a
+   * snapshot taken at shutdown, after the node has stopped accepting writes. `log` is in base64.
    */
-  readonly stop?: { readonly incarnation: string; readonly members: readonly string[]; readonly log: string }
+  readonly stop?: {
+    readonly incarnation: string
+    readonly members: readonly string[]
+    readonly resumedAt?: number
+    readonly log: string
+  }
 }
 
 /** A partition that should be in the snapshot but is not. */
@@ -177,7 +182,9 @@ export const isSummary: is.Check<object> = is.recordOf({
   lastEpoch: is.count,
   lastSequence: is.count,
   clockMs: is.number,
-  stop: is.nullable(is.recordOf({ incarnation: is.text, members: is.texts, log: is.text })),
+  stop: is.nullable(
+    is.recordOf({ incarnation: is.text, members: is.texts, resumedAt: is.optional(is.count), log: is.text }),
+  ),
   entries: is.count,
   records: is.count,
   termsFrom: is.count,

@@ -56,7 +56,7 @@ export interface SnapshotSource {
   /** Returns the partition's current log position, or undefined if this node has no complete copy of the partition. */
   position(partition: number): SnapshotPosition | undefined
   /**
-   * Returns the partition's cross-site replication state, which is saved when the node stops. The writer reads this
+   * Returns the partition's mark of an orderly stop, which is saved when the node stops. The writer reads this
    * state and the partition's final log position in the same event-loop turn.
    */
   stop?(partition: number): SnapshotPosition['stop']

@@ -3,6 +3,7 @@
  * snapshots in a separate database.
  */
 
+import { CacheError, toCacheError } from '../kernel/errors.ts'
 import { Reopenable } from '../kernel/storage/reopenable.ts'
 import type { SnapshotStore } from '../snapshot/snapshot-store.ts'
 import type { SimulatedDisk } from './simulated-disk.ts'
@@ -24,7 +25,11 @@ export function simulatedSnapshotStore(disk: SimulatedDisk): SnapshotStore {
     database.read('reading', (store) => store.get(key))
   const keys = (from: string, to: string): string[] => disk.keys().filter((key) => key >= from && key < to)
   const write: SnapshotStore['write'] = (changes, options) =>
-    database.change('writing', (store) => store.write(changes, options))
+    database
+      .change('writing', (store) => store.write(changes, options))
+      .catch((cause: unknown) => {
+        throw new CacheError('STORAGE_FAILED', toCacheError(cause).message, { cause })
+      })
   return {
     get,
     write,

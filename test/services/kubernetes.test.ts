@@ -246,6 +246,8 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
 
     it('survives the loss of two volumes, and meanwhile refuses only the changes that need the cluster', async () => {
       await application.problemsDuring(async () => {
+        // Otherwise the forced recovery would remove the entries of the application.
+        await ringcache('region alter default --keep-after-loss')
         // The next test needs these values. Later, Helm would print those of the refused upgrade.
         await run('helm get values ringcache --output yaml >values.yaml')
         // A crash leaves the pods no time to hand anything over.

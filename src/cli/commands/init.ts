@@ -100,5 +100,7 @@ snapshots:
 regions:
   default: {}
   sessions: { size: 64mb, ttl: 30m }
+  # After a crash of most or all nodes, entries that may be outdated are removed, except where an old value is better than none.
+  counters: { keepAfterLoss: true }
 `
 }

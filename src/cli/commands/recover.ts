@@ -64,10 +64,11 @@ function planText({ survivors, lost, fromMemory, fromSnapshots, empty }: ForceRe
     [fromMemory > 0, 'kept', `${of(fromMemory)}, without the writes that had not reached a survivor`],
     [fromSnapshots > 0, 'from snapshots', `${of(fromSnapshots)}, without the writes since then`],
     [empty > 0, 'lost', `${of(empty)}, of which no survivor has a copy`],
+    [true, 'emptied', 'all regions without keepAfterLoss, except for their pending writes to a database'],
     [
       true,
       'may be undone',
-      'deletions, invalidations, and changes of regions and rules that no survivor saw',
+      'deletions in regions with keepAfterLoss, and changes of regions and rules that no survivor saw',
     ],
   ]
   return namedValues(rows.filter(([shown]) => shown).map(([, name, value]) => [name, value] as const))

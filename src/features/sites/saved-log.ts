@@ -90,8 +90,6 @@ export class SavedLogs {
   readonly #node: SavedLogsParts
   readonly #backlog: Backlog
   readonly #reservedRemovals: ReservedRemovals
-  /** The position at which the log of each partition ended when it was saved. */
-  readonly #savedEndPositions = new Map<number, Position>()
   /** The partitions whose saved log lacks changes that were not delivered. */
   readonly #truncatedPartitions = new Set<number>()
   #formerPrimaries: ReadonlySet<Replica> = new Set()
@@ -113,16 +111,13 @@ export class SavedLogs {
     this.#formerPrimaries = new Set(this.#node.replicas.primaries)
   }
 
-  /** Encodes the replica's log. Returns undefined if no region of the partition is linked to other sites. */
-  save(replica: Replica): Uint8Array | undefined {
+  /** Encodes the replica's log. It is empty if no region of the partition is linked to other sites. */
+  save(replica: Replica): Uint8Array {
     const { links } = this.#node
     const backlog = this.#backlog
     const partitionLinks = links.ofPartition(replica.partition)
-    if (partitionLinks.length === 0) return undefined
-    this.#savedEndPositions.set(replica.partition, {
-      epoch: replica.lastEpoch,
-      sequence: replica.lastSequence,
-    })
+    if (partitionLinks.length === 0)
+      return encode(SAVED_LOG, { horizons: [], epochBeforeFirst: replica.lastEpoch, records: [] })
     const backlogRecords: number[] = []
     for (let record = replica.firstRecord; record >= backlog.first; record = backlog.next(record))
       backlogRecords.push(record)
@@ -156,12 +151,6 @@ export class SavedLogs {
     })
   }
 
-  /** Whether this process has saved the partition, and its log has changed since. */
-  isAheadOfSaved({ partition, lastEpoch, lastSequence }: Replica): boolean {
-    const end = this.#savedEndPositions.get(partition)
-    return end !== undefined && (end.epoch !== lastEpoch || end.sequence !== lastSequence)
-  }
-
   /** Restores a saved log for a replica that starts at its end. Does nothing if the list of sites has changed since. */
   resume(replica: Replica, bytes: Uint8Array, partitionEpoch: number): void {
     const { links, clock } = this.#node
@@ -175,7 +164,7 @@ export class SavedLogs {
           (candidate) => candidate.regionId === region.regionId && candidate.version === sites.version,
         ),
       )
-    if (!hasSameSites) return
+    if (!hasSameSites || horizons.length === 0) return
     const log = links.logOf(replica)
     log.resumed = { partitionEpoch, atMs: clock.monotonicMs(), deliveredWallMs: undefined }
     log.horizons = new Map(

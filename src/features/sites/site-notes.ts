@@ -91,7 +91,7 @@ const CURSOR_FIELDS = {
 export interface SiteNotesParts extends NodeState {
   readonly links: Links
   readonly log: ReplicationLog
-  readonly savedLogs: Pick<LogExport, 'resume' | 'isAheadOfSaved'>
+  readonly savedLogs: Pick<LogExport, 'resume'>
 }
 
 export class SiteNotes implements LogExport {
@@ -108,10 +108,6 @@ export class SiteNotes implements LogExport {
 
   resume(replica: Replica, savedLog: Uint8Array, partitionEpoch: number): void {
     this.#parts.savedLogs.resume(replica, savedLog, partitionEpoch)
-  }
-
-  isAheadOfSaved(replica: Replica): boolean {
-    return this.#parts.savedLogs.isAheadOfSaved(replica)
   }
 
   mustStayPrimary(replica: Replica): boolean {
@@ -193,11 +189,15 @@ export class SiteNotes implements LogExport {
     if (lastEpoch >= recoveredAt || links.logOf(replica).resumed?.partitionEpoch === recoveredAt)
       return undefined
     const effects = new ByteWriter(64)
+    const clearedRegionIds: number[] = []
     let count = 0
     for (const link of isRuleEnabled(brokenRules, 'site-loss-clears') ? links.ofPartition(partition) : []) {
       const { regionId } = link.region
       const stream = partition - link.group.firstPartition
-      if (link.sites.onGap === 'clear') links.countEmptying(link, partition, 'restart')
+      if (link.sites.onGap === 'clear') {
+        links.countEmptying(link, partition, 'restart')
+        clearedRegionIds.push(regionId)
+      }
       this.writeLocalNote(effects, partition, regionId, 'restart')
       const kind = link.sites.onGap === 'clear' ? log.clearKind(partition, regionId) : EffectKind.unchanged
       writeEffectHead(effects, kind, regionId, NO_BYTES)
@@ -207,7 +207,7 @@ export class SiteNotes implements LogExport {
       writeEffectHead(effects, EffectKind.unchanged, regionId, NO_BYTES)
       count++
     }
-    return { count, effects }
+    return { count, effects, clearedRegionIds }
   }
 
   /** Remembers that the changes in this record are leaving the backlog, so they can no longer be sent or compared. */

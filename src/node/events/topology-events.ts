@@ -75,8 +75,8 @@ export class TopologyEvents {
     if (lost > 0) {
       const message =
         this.#topology !== undefined && isAlone(this.#topology)
-          ? `${lost} partitions have no other node, and continue with what this one holds: after a restart, its last snapshot or nothing`
-          : `${lost} partitions lost a majority of their copies, and continue with what is left`
+          ? `${lost} partitions have no other node, and may have lost writes in its restart`
+          : `${lost} partitions lost a majority of their copies, and may have lost writes`
       reportEvent(this.#ports, 'cluster.reset', { message, details: { partitions: lost }, cause: 'copies' })
     }
     if (resumed > 0)

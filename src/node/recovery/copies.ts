@@ -26,8 +26,9 @@ export function copiesModule(node: NodeContext): NodeModule {
         const copy = dataPlane.replicator.spares.copyOf(from + i)
         if (copy === undefined) return []
         const { epoch, sequence, stop } = copy
-        const stoppedBy = stop && { incarnation: stop.incarnation, members: stop.members }
-        return { partition: from + i, epoch, sequence, ...(stoppedBy && { stoppedBy }) }
+        if (stop === undefined) return { partition: from + i, epoch, sequence }
+        const { log: _log, ...stoppedBy } = stop
+        return { partition: from + i, epoch, sequence, stoppedBy }
       })
       return { incarnation, copies: copies ?? [] }
     })

@@ -452,20 +452,18 @@ export class NodeSnapshots implements NodeModule {
     const invalidationStamps = isRuleEnabled(this.#ports.brokenRules, 'snapshot-has-marks')
       ? plane.engine.invalidationStamps
       : undefined
-    const savesLogs = this.#isDrained && !plane.features.links.isEmpty
     const stop = (partition: number): SnapshotPosition['stop'] => shutdownStateOf(plane, partition)
     const source = {
       ...snapshotSourceOf(plane, isShutdown),
       invalidationStamps,
       savesUses: true,
-      ...(savesLogs && { stop }),
+      ...(this.#isDrained && { stop }),
     }
     const fingerprint = fingerprintOf(source)
     const useChanges = plane.engine.uses.changes
-    // Reads alone cause a snapshot only once, at the beginning of a stop.
-    const hasNewUses = isShutdown && !this.#isDrained && useChanges !== this.#savedUseChanges
-    if ((fingerprint === this.#lastFingerprint && !savesLogs && !hasNewUses) || fingerprint === '')
-      return this.#recordSuccess()
+    // Reads alone cause a snapshot only at a stop. The last one is always written, because it marks the stop as orderly.
+    const isDue = this.#isDrained || (isShutdown && useChanges !== this.#savedUseChanges)
+    if ((fingerprint === this.#lastFingerprint && !isDue) || fingerprint === '') return this.#recordSuccess()
     const begunMs = clock.monotonicMs()
     const { clusterId } = plane
     const kind = this.#needsFullSnapshot ? 'full' : 'incremental'

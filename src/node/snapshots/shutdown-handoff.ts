@@ -10,9 +10,10 @@
  * A partition that no node takes is *kept*: only this node's snapshot has it. The node records that in the topology, so
  * that the partition waits for its return (topology/kept-partitions.ts). If that fails, the stop ends with an error.
  *
- * If no majority of the voters stays, the whole cluster is stopping. Nothing is handed over then, and no partition
- * starts over until a majority is back. That majority might not include any replica of some partitions, so the node
- * still tries to record those partitions as kept.
+ * If no majority of the voters stays, the whole cluster is stopping. Nothing is copied then, and no partition starts
+ * over until a majority is back. A replica that stays is still made primary, because it could not tell later that its
+ * entries are current. The next majority might not include any replica of some partitions, so the node also tries to
+ * record those partitions as kept.
  */
 
 import type { ControlPlane } from '../../control/control-plane.ts'
@@ -67,6 +68,8 @@ const SITE_STALL_LIMIT_MS = 10_000
  * voters may be gone at any moment.
  */
 const LAST_COMMIT_WAIT_MS = 1000
+/** How long the node waits for replicas that stay to become primaries, if no majority stays. */
+const LAST_MOVES_WAIT_MS = 5000
 
 export class ShutdownHandoff {
   readonly #plane: FullDataPlane
@@ -122,6 +125,8 @@ export class ShutdownHandoff {
       this.#unrecordedKeptPartitions(this.#plane.replicator.self).length > 0
     await this.#waitWhile(() => this.#clusterContinues() && hasUnrecordedPartitions(), recordByMs)
     if (!this.#clusterContinues()) {
+      const movesByMs = Math.min(recordByMs, this.#ports.clock.monotonicMs() + LAST_MOVES_WAIT_MS)
+      await this.#waitWhile(() => this.#majorityRuns() && this.#hasPrimariesToMove(), movesByMs)
       const untilMs = Math.min(recordByMs, this.#ports.clock.monotonicMs() + LAST_COMMIT_WAIT_MS)
       await this.#waitWhile(() => this.#majorityRuns() && hasUnrecordedPartitions(), untilMs)
       return undefined
@@ -176,7 +181,7 @@ export class ShutdownHandoff {
     for (const { nodeId, incarnation, state } of topology.nodes)
       if (isUp(state)) void this.#notify(nodeId, incarnation, notice)
     if (this.#isHandOverEnded || !clusterContinues) this.#proposeKept()
-    if (!clusterContinues) return
+    if (!clusterContinues && !this.#majorityRuns()) return
     const undeliveredReplicas = this.#neededBySites()
     const nowMs = this.#ports.clock.monotonicMs()
     if (undeliveredReplicas.length === 0 || undeliveredReplicas.length !== this.#undeliveredCount)
@@ -189,6 +194,14 @@ export class ShutdownHandoff {
       const newPrimary = record.inSync.find((node) => this.#stays(node))
       if (newPrimary !== undefined) replicator.movePrimary(replica.partition, newPrimary)
     }
+  }
+
+  /** Whether a replica stays in a partition that is not passed on yet. */
+  #hasPrimariesToMove(): boolean {
+    const { partitions } = this.#plane.topology
+    return this.#dependentPartitions().some((partition) =>
+      partitions[partition]?.inSync.some((node) => this.#stays(node, this.#begunMs)),
+    )
   }
 
   #seekTargets(): readonly HandoffTarget[] {

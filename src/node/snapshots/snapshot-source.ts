@@ -4,7 +4,6 @@ import type { FullDataPlane } from '../../features/features.ts'
 import { foldDigest } from '../../replication/state/replicas/digests.ts'
 import type { SnapshotPosition } from '../../snapshot/manifest.ts'
 import type { SnapshotSource } from '../../snapshot/snapshot-writer.ts'
-import type { NodeIndex } from '../../topology/topology.ts'
 
 /**
  * Provides the partitions of which this node has a complete copy.
@@ -30,21 +29,24 @@ export function snapshotSourceOf(plane: FullDataPlane, withSpares: boolean): Sna
 }
 
 /**
- * The log and members of a partition at a stop. With them, replication to other sites can continue after the restart
- * (docs/internals/features/sites.md, X15).
+ * Marks a partition as saved by a process that accepts no more writes. With the mark, the next start can tell that the
+ * copy is current (docs/internals/replication/recovery.md, R177), and resume the replication to other sites.
  */
 export function shutdownStateOf(
   { replicator, topology, features }: FullDataPlane,
   partition: number,
 ): SnapshotPosition['stop'] {
+  const { startOvers, self } = replicator
   const replica = replicator.replica(partition)
-  const record = topology.partitions[partition]
-  const log = replica?.hasAllEntries === true ? features.savedLogs.save(replica) : undefined
-  if (log === undefined || record === undefined) return undefined
-  const learners = replica?.role === 'primary' ? [] : record.learners.map(({ node }) => node)
-  const incarnationOf = (node: NodeIndex): string => topology.nodes[node]?.incarnation ?? ''
-  const members = [...record.inSync, ...learners].map(incarnationOf)
-  return { incarnation: incarnationOf(replicator.self), members, log: Buffer.from(log).toString('base64') }
+  const recoveredAt = topology.partitions[partition]?.recoveredAt ?? 0
+  if (replica?.hasAllEntries !== true) return undefined
+  startOvers.recordSaved(replica)
+  return {
+    incarnation: topology.nodes[self]?.incarnation ?? '',
+    members: [],
+    ...(startOvers.resumes(partition, recoveredAt) && { resumedAt: recoveredAt }),
+    log: Buffer.from(features.savedLogs.save(replica)).toString('base64'),
+  }
 }
 
 /** A fingerprint that changes whenever the content of a snapshot would. It is empty if there is nothing to write. */

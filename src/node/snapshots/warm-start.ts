@@ -28,6 +28,7 @@ import type { SnapshotManifest, SnapshotPosition } from '../../snapshot/manifest
 import type { RecordSource } from '../../snapshot/read-ahead.ts'
 import type { SnapshotLibrary } from '../../snapshot/snapshot-library.ts'
 import { isAbandoned } from '../../topology/abandoned-ranges.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { Topology } from '../../topology/topology.ts'
 
@@ -279,7 +280,14 @@ class Loader {
       // than a later invalidation (R57).
       const clockMs = Math.max(savedClockMs, clock.wallMs() + result.aheadMs)
       const stop = savedStop && { ...savedStop, log: Buffer.from(savedStop.log, 'base64') }
-      spares.endLoading(partition, { epoch: lastEpoch, sequence: lastSequence, clockMs, stop })
+      const isOfEarlierLevel = !isSupported(this.#topology, 'keepAfterLoss')
+      spares.endLoading(partition, {
+        epoch: lastEpoch,
+        sequence: lastSequence,
+        clockMs,
+        stop,
+        isOfEarlierLevel,
+      })
       this.partitions.push(partition)
       this.entries += result.loaded
       this.expired += result.expired

@@ -40,12 +40,14 @@ import { foldDigest } from '../state/replicas/digests.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { NO_NODE, PRIMARY } from '../state/replicas/role.ts'
 import { Takeover } from '../state/replicas/takeover.ts'
+import type { StartOvers } from './start-overs.ts'
 
 export interface FailoverParts extends NodeState {
   readonly cluster: ClusterPort
   readonly proposals: ChangeBatcher
   readonly follower: LogFollower
   readonly shipping: LogShipping
+  readonly startOvers: StartOvers
   readonly selfFencingAfterMs: number
   readonly replicaTimeoutMs: number
 }
@@ -79,7 +81,7 @@ export class Failover {
   readonly #settleProposedMs = new Map<Replica, number>()
   /**
    * Partitions that this node took over during its shutdown, and whose logs go beyond its final snapshot. Their in-sync
-   * sets are neither settled nor shrunk, because the topology would then forget the earlier primaries (X15).
+   * sets are neither settled nor shrunk, because the topology would then forget the earlier primaries (R177).
    */
   readonly #aheadOfSnapshot = new Set<number>()
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
@@ -252,6 +254,7 @@ export class Failover {
 
   /** Advances takeovers, and proposes the changes that are due. Call it every quarter of a second. */
   tick(primaries: Iterable<Replica>): void {
+    this.#parts.startOvers.report()
     for (const replica of [...this.#runningTakeovers.keys()]) this.#step(replica)
     const nowMs = this.#parts.clock.monotonicMs()
     const { cluster, selfFencingAfterMs } = this.#parts
@@ -313,7 +316,7 @@ export class Failover {
     // reported that lease in the next takeover, the next primary would mistake it for the lease of a client.
     replica.leaseUntilMs = NEVER
     this.takeovers++
-    if (logExport.isAheadOfSaved(replica)) this.#aheadOfSnapshot.add(replica.partition)
+    if (this.#parts.startOvers.isAheadOfSaved(replica)) this.#aheadOfSnapshot.add(replica.partition)
     replica.become(PRIMARY)
     replica.termEpoch = replica.partitionEpoch
     replica.termSequence = replica.lastSequence
@@ -347,21 +350,14 @@ export class Failover {
     // The new primary logs its first record only now, after sending to each member has resumed from its position.
     this.#parts.replicas.time.add(replica)
     const moreEffects = logExport.firstEffects(replica, record)
-    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), moreEffects)
+    const clearedRegionIds = this.#parts.startOvers
+      .regionsToClear(replica, record)
+      .filter((regionId) => moreEffects?.clearedRegionIds.includes(regionId) !== true)
+    this.#parts.shipping.beginTerm(replica, clearedRegionIds, moreEffects)
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     replica.advance()
     this.advanced(replica)
-  }
-
-  /**
-   * The regions with a backing store that must be cleared after Recovered, because their entries may be older than the
-   * stored rows (R143). If the log has reached the epoch of the recovery, they were cleared already.
-   */
-  #outdatedRegions(replica: Replica, { recoveredAt }: PartitionRecord): number[] {
-    const { regions, brokenRules } = this.#parts
-    if (replica.lastEpoch >= recoveredAt || !isRuleEnabled(brokenRules, 'clear-after-loss')) return []
-    return regions.ids.filter((regionId) => regions.get(regionId)?.write !== undefined)
   }
 
   #beginSettling(replica: Replica, record: PartitionRecord): void {

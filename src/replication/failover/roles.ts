@@ -25,6 +25,7 @@ import type { CompleteCopy, SpareCopies } from '../state/replicas/spare-copies.t
 import type { Failover } from './failover.ts'
 import type { PrimaryMoves } from './primary-moves.ts'
 import { roleTransition } from './role-transition.ts'
+import type { StartOvers } from './start-overs.ts'
 
 export interface RolesParts extends NodeState {
   readonly shipping: LogShipping
@@ -33,6 +34,7 @@ export interface RolesParts extends NodeState {
   readonly moves: PrimaryMoves
   readonly grants: LeaseGrants
   readonly spares: SpareCopies
+  readonly startOvers: StartOvers
   /** The receiver of each peer's log. */
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
 }
@@ -125,6 +127,8 @@ export class Roles {
           replica = undefined
         }
         replica ??= this.#createReplica(partition, 0, NO_NODE, [], spare !== undefined)
+        if (record.recoveredAt === partitionEpoch)
+          this.#parts.startOvers.begin(replica, record, previousRecord, spare)
         if (spare !== undefined) replica.restart(spare.epoch, spare.sequence)
         if (spare?.stop !== undefined && spare.completeUntilEpoch === partitionEpoch - 1)
           this.#parts.features.logExport.resume(replica, spare.stop.log, partitionEpoch)

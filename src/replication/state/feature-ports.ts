@@ -80,6 +80,8 @@ export interface ClientCopies {
 export interface Effects {
   readonly count: number
   readonly effects: ByteWriter
+  /** The regions that these effects clear. */
+  readonly clearedRegionIds: readonly number[]
 }
 
 /** Other clusters may read the changes of a region from the log. */
@@ -101,8 +103,6 @@ export interface LogExport {
   firstEffects(replica: Replica, record: PartitionRecord): Effects | undefined
   /** Restores the end of the log that the previous process of this node has saved. */
   resume(replica: Replica, savedLog: Uint8Array, partitionEpoch: number): void
-  /** Whether this process has saved the log for its stop, and the log has changed since. */
-  isAheadOfSaved(replica: Replica): boolean
   /** Whether the replica must stay primary, because only it has records that are still needed. */
   mustStayPrimary(replica: Replica): boolean
 }

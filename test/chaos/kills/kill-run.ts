@@ -106,6 +106,8 @@ export async function runKills(options: KillOptions): Promise<KillReport> {
     partitions: 64,
     smallDisk: false,
     falseClock: false,
+    // The counters show what the snapshots hold only if their region keeps them after a crash of all nodes.
+    regions: { default: { keepAfterLoss: true } },
     snapshots: SNAPSHOTS,
     backup: { schedule: SCHEDULE, keep: BACKUPS_KEPT, folder: join(folder, 'scheduled') },
   })

@@ -124,7 +124,7 @@ describe('in-sync replica sets', () => {
   })
 
   it('after a loss of the majority, the surviving replica takes over only once the old primary can no longer serve', async () => {
-    await start({ nodes: 4, replicas: 3 })
+    await start({ nodes: 4, replicas: 3, region: { keepAfterLoss: true } })
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
     await cluster.time.advance(600)

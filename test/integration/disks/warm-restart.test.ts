@@ -7,8 +7,12 @@ import { PATIENT, until } from '../../support/runner/patience.ts'
 
 const KEYS = 2000
 
-it('a cluster recovers the contents of its snapshots after all its processes are killed', async () => {
-  const options = { replication: { partitions: 64 }, snapshots: { interval: '1s' } }
+it('a region with keepAfterLoss recovers the contents of its snapshots after all processes are killed', async () => {
+  const options = {
+    replication: { partitions: 64 },
+    snapshots: { interval: '1s' },
+    regions: { default: { keepAfterLoss: true } },
+  }
   await using processes = await startNodeProcesses(7810, 3, options)
   await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
   // Remove the probe entries written at startup, because they would inflate the snapshot's entry count and hide missing

@@ -13,7 +13,9 @@ const PORT = 22_000
 const SECTION = 'operation: Recovering from a lost majority'
 
 it('an operator can recover a cluster from the only surviving node, and former members are then rejected', async () => {
-  await using drill = await Drill.start(PORT, { nodes: 3 })
+  // The carts are in the sessions, which a forced recovery would otherwise remove.
+  const moreRegions = { sessions: { size: '16mb', keepAfterLoss: true } }
+  await using drill = await Drill.start(PORT, { nodes: 3, moreRegions })
   const carts = [...drill.customers.carts]
   // Wait until all replicas are in sync, which also gives the customers' carts time to reach node1.
   expect((await drill.run('ringcache cluster safe --wait')).code).toBe(0)

@@ -53,7 +53,7 @@ it('calls succeed as soon as a node is ready, when the cluster restarts after a 
 })
 
 it('calls succeed as soon as a node is ready, when the cluster restarts with one disk lost', async () => {
-  const cluster = await filled()
+  const cluster = await filled({ regions: [{ keepAfterLoss: true }] })
   await cluster.stopAll()
   for (const [at, node] of cluster.nodes.entries())
     cluster.startNode(node, { disk: at === 1 ? 'empty' : 'kept' })
@@ -71,7 +71,7 @@ it('calls succeed as soon as a node is ready, when the cluster restarts after a 
 })
 
 it('no node is ready while the restarted cluster waits for a node that stays down', async () => {
-  const cluster = await filled()
+  const cluster = await filled({ regions: [{ keepAfterLoss: true }] })
   await cluster.stopAll()
   for (const at of [0, 1]) cluster.startNode(cluster.node(at))
   await expectCallsOnceReady(cluster, 30_000)

@@ -32,8 +32,9 @@ function admin(number: number): AdminService {
   return new AdminService({ ...ports, control, nodeId: options.nodeId })
 }
 
+/** The default region has `keepAfterLoss`, so that its entries show which copies a recovery has chosen. */
 async function start(options: TestClusterOptions = {}): Promise<void> {
-  cluster = await createTestCluster(options)
+  cluster = await createTestCluster({ regions: [{ keepAfterLoss: true }], ...options })
   cache = await cluster.connect({ timeout: 10_000 })
   await fill('a')
   await cluster.time.advance(100)
@@ -100,7 +101,7 @@ describe('a forced recovery', () => {
   afterEach(() => cluster.close())
 
   it("keeps the survivor's entries, regions and security rules, even after the survivor restarts", async () => {
-    await start({ regions: [{}, { name: 'sessions', ttlMs: 60_000 }] })
+    await start({ regions: [{ keepAfterLoss: true }, { name: 'sessions', ttlMs: 60_000 }] })
     const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
     await cluster.run(core(1).admin.propose([revoked]))
     const { regions, security, clusterId, epoch } = core(1).control.topology ?? {}

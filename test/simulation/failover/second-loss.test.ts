@@ -1,6 +1,6 @@
 /**
  * Tests which snapshots a partition may be restored from if it loses all its replicas, recovers, and then loses them
- * all again.
+ * all again. The region has `keepAfterLoss`, so that its entries show which snapshot was chosen.
  */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -18,7 +18,12 @@ const snapshots = { intervalMs: 3000, onStop: false, keepFulls: 2, bytesPerSecon
  */
 async function startWithSnapshots(options: Partial<NodeOptions>) {
   const settings = { partitionCount: 12, snapshots, ...options }
-  const cluster = await createTestCluster({ nodes: 3, node: settings, eachNode: () => settings })
+  const cluster = await createTestCluster({
+    nodes: 3,
+    regions: [{ keepAfterLoss: true }],
+    node: settings,
+    eachNode: () => settings,
+  })
   onTestFinished(() => cluster.close())
   const nodes = cluster.nodes as readonly [TestNode, TestNode, TestNode]
   const cache = await cluster.connect({ timeout: 30_000 })

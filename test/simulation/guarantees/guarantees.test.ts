@@ -18,7 +18,7 @@ const fiveNodes = (onMajorityLoss: 'serve' | 'block' = 'serve') =>
   ScriptedCluster.start({
     nodes: 5,
     node: { partitionCount: 1, onMajorityLoss },
-    regions: [{}, { name: 'lenient', minInSync: 1 }],
+    regions: [{}, { name: 'lenient', minInSync: 1 }, { name: 'kept', keepAfterLoss: true }],
   })
 
 function adminOf(node: TestNode): AdminService {
@@ -152,7 +152,7 @@ it.for([
 ] as const)(
   'a cluster of %i nodes serves nothing while it has no majority (lost nodes: %j)',
   async ([nodes, lost]) => {
-    const cluster = await ScriptedCluster.start({ nodes })
+    const cluster = await ScriptedCluster.start({ nodes, regions: [{ keepAfterLoss: true }] })
     const keys = keysOf(40)
     await cluster.fill(keys, 1, { durability: 'all' })
     for (const at of lost) cluster.killNode(cluster.node(at))
@@ -170,22 +170,25 @@ describe('a partition that loses its primary and a follower at once', () => {
   async function crashed(onMajorityLoss: 'serve' | 'block') {
     const cluster = await fiveNodes(onMajorityLoss)
     await cluster.fill(['key'], 1, { durability: 'all' })
+    const kept = cluster.cache.region('kept')
+    await cluster.run(kept.set('key', 1, { durability: 'all' }))
     const [primary, follower, survivor] = cluster.replicas()
     for (const node of [primary, follower]) cluster.killNode(node)
-    return { cluster, survivor }
+    const read = async () => [...(await cluster.read(['key'])), await cluster.run(kept.get('key'))]
+    return { cluster, survivor, read }
   }
 
   it('continues from the surviving replica if onMajorityLoss is serve', async () => {
-    const { cluster } = await crashed('serve')
-    expect(await cluster.read(['key'])).toEqual([1])
+    const { read } = await crashed('serve')
+    expect(await read()).toEqual([undefined, 1])
   })
 
   it('waits for an operator if onMajorityLoss is block', async () => {
-    const { cluster, survivor } = await crashed('block')
+    const { cluster, survivor, read } = await crashed('block')
     await cluster.time.advance(15_000)
     await expect(cluster.run(cluster.cache.get('key', BRIEF))).rejects.toMatchObject({ outcome: 'none' })
     expect(await cluster.run(adminOf(survivor).recover())).toMatchObject({ partitions: 1 })
-    expect(await cluster.read(['key'])).toEqual([1])
+    expect(await read()).toEqual([undefined, 1])
   })
 
   it('recovers without an operator if the two nodes only hung, even if onMajorityLoss is block', async () => {

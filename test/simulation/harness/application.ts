@@ -27,6 +27,8 @@ export interface ApplicationPorts {
   readonly host: SimulatedHost
   readonly random: SeededRandom
   readonly recorder: HistoryRecorder
+  /** Records default and majority reads, which are not checked for linearizability. */
+  readonly leasedReads?: HistoryRecorder
   /** The keys of the run, which all applications share. */
   readonly keys: KeySpace
   readonly thinkMaxMs: number
@@ -211,19 +213,27 @@ export class Application {
     return this.#call(key, 'get', {}, perform, true)
   }
 
-  /** Reads a key with weak consistency. The only check is that some application has written the returned value. */
+  /**
+   * Reads a key in another mode than `linearizable`. Some application must have written the returned value, and the
+   * result of a default or majority read must not be outdated.
+   */
   async #weakRead(key: string): Promise<void> {
-    const { cache, keys, random } = this.#ports
+    const { cache, keys, random, leasedReads, process } = this.#ports
     const read = (['primary', 'replica', 'nearest', 'majority'] as const)[
       integerBetween(random, 0, LINEARIZABLE_READS ? 3 : 2)
     ]
     this.operations++
+    const allowStale = uniform(random) < 0.3
+    const isLeased = read === 'majority' || (read === 'primary' && !allowStale)
+    const open = isLeased ? leasedReads?.begin(process, key, 'get') : undefined
     try {
-      const value = await cache.get(key, { read: read ?? 'primary', allowStale: uniform(random) < 0.3 })
+      const value = await cache.get(key, { read: read ?? 'primary', allowStale })
+      open?.ok({ value: (value ?? null) as number | null })
       this.weakReads++
       if (key.startsWith('counter')) return
       if (!keys.mayHold(key, value)) this.#ports.violation(`${key} read ${String(value)}, which nobody wrote`)
     } catch (error) {
+      open?.fail()
       this.#noteError(error)
     }
   }

@@ -33,6 +33,8 @@ class CopyRun {
   readonly #data: WholeData
   readonly #faults: AimedFaults
   readonly #hasSnapshots: boolean
+  /** Whether the cold entries are in a region with `keepAfterLoss`. */
+  readonly #keeps: boolean
   readonly #counts = new Map<string, number>()
   /**
    * The only node that may be killed during this operation. If undefined, the first node that a fault tries to kill
@@ -46,6 +48,7 @@ class CopyRun {
     this.#random = new SeededRandom(seed ^ 0xc0b1_e5ed)
     this.#log = new RunLog(() => this.#cluster?.time.monotonicMs() ?? 0, trace)
     this.#hasSnapshots = seed % 3 !== 0
+    this.#keeps = seed % 2 === 0
     const snapshots = {
       intervalMs: this.#pick([1500, 300_000]),
       onStop: true,
@@ -61,7 +64,7 @@ class CopyRun {
         rebalance: { joinSettleMs: 100 },
         ...(this.#hasSnapshots && { snapshots }),
       },
-      regions: [{}, ...COLD_REGIONS],
+      regions: [{}, ...COLD_REGIONS.map((one) => ({ ...one, keepAfterLoss: this.#keeps && !one.write }))],
       log: (nodeId) => this.#log.of(nodeId),
       ...(brokenRules && { brokenRules }),
     })
@@ -174,8 +177,8 @@ class CopyRun {
     await restart()
     let changes = this.#pick([0, 1, 3])
     // Allow a crash only if nothing is written between the restarts. A write made between the restarts has only one
-    // copy, so a crash could lose it.
-    const mayKill = changes === 0
+    // copy, so a crash could lose it. The cluster cannot know that there was none, so the region must keep its entries.
+    const mayKill = changes === 0 && this.#keeps
     await this.#data.change(0, () => changes-- > 0)
     await restart()
     this.#victim = undefined

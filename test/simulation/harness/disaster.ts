@@ -1,11 +1,13 @@
 /**
  * Simulates a cluster whose processes all crash at once, repeatedly. A crash can happen at any moment: while snapshots
  * are written, loaded or removed, or while partitions recover from the previous crash. The disks lose unsynced data,
- * and may hang or be full for a while. The seed determines the whole run.
+ * and may hang or be full for a while. Sometimes the nodes are told to stop in order, and only some crash, before or
+ * during their stop. The seed determines the whole run.
  *
  * Although all memory is lost each time, these invariants must hold:
- * - A key has a value that it had at some moment since the last snapshots before the crash, never an older or unknown
- *   value.
+ * - A key of the default region is missing or has its newest value, never one whose replacement was acknowledged.
+ * - A key of a region with `keepAfterLoss` has a value that it had at some moment since the last snapshots before the
+ *   crash, never an older or unknown value.
  * - Versions increase. No version is assigned twice, and none goes backwards.
  * - Expired entries are gone.
  * - Every listed snapshot can be read completely.
@@ -17,6 +19,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { compareVersions, type Version } from '../../../src/kernel/ids.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep, within } from '../../../src/kernel/timing/sleep.ts'
 import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { immediateCompression } from '../../../src/snapshot/compression.ts'
 import { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
@@ -39,6 +42,8 @@ export interface DisasterReport {
    * snapshots.
    */
   readonly found: number
+  /** The number of keys of the default region that were found, because their partitions had stopped in order. */
+  readonly resumed: number
 }
 
 interface Written {
@@ -53,6 +58,7 @@ interface Written {
 
 interface Key {
   readonly name: string
+  readonly region: string
   /** All writes whose value the key may currently hold, oldest first. The first write certainly took effect. */
   written: Written[]
   newest: Version
@@ -60,6 +66,9 @@ interface Key {
 
 const KEYS_PER_WRITER = 25
 const WRITERS = 3
+/** The region with `keepAfterLoss`. */
+const KEPT = 'kept'
+const REGIONS = [KEPT, 'default']
 const NOTHING: Written = { value: undefined, expiresAtMs: 0, version: undefined, calledMs: 0, doneMs: 0 }
 /**
  * The time within which the cluster must recover from a crash. The limit leaves time for the first restarted node to
@@ -69,6 +78,7 @@ const HEAL_MS_MAX = 120_000
 /** The longest that writing a snapshot takes with a rate limit. `WRITING_MS` is the bound without a rate limit. */
 const WRITING_SLOWLY_MS = 4000
 const WRITING_MS = 500
+const STOP_MS_MAX = 10_000
 const NOISE_BYTES = 200_000
 
 export function disaster(seed: number, trace?: (line: string) => void): Promise<DisasterReport> {
@@ -91,6 +101,7 @@ class Disaster {
   #verified = 0
   #rolledBack = 0
   #found = 0
+  #resumed = 0
 
   constructor(seed: number, trace: ((line: string) => void) | undefined) {
     this.#seed = seed
@@ -104,6 +115,7 @@ class Disaster {
     this.#cluster = new TestCluster({
       seed,
       nodes: this.#between(3, 4),
+      regions: [{ name: KEPT, keepAfterLoss: true }],
       node: {
         partitionCount: this.#between(3, 6),
         onMajorityLoss: 'serve',
@@ -145,6 +157,7 @@ class Disaster {
       verified: this.#verified,
       rolledBack: this.#rolledBack,
       found: this.#found,
+      resumed: this.#resumed,
     }
   }
 
@@ -152,18 +165,22 @@ class Disaster {
   async #writer(number: number): Promise<{ done: Promise<void> }> {
     const name = `client-${number}`
     const cache = await this.#cluster.connect<string>({ timeout: 1500, connectTimeout: 20_000 }, name)
-    const keys = Array.from({ length: KEYS_PER_WRITER }, (_, i) => ({
-      name: `${number}-${i}`,
-      written: [NOTHING],
-      newest: { partitionEpoch: 0, sequence: 0 } as Version,
-    }))
+    const keys = REGIONS.flatMap((region) =>
+      Array.from({ length: KEYS_PER_WRITER }, (_, i) => ({
+        name: `${region}-${number}-${i}`,
+        region,
+        written: [NOTHING],
+        newest: { partitionEpoch: 0, sequence: 0 } as Version,
+      })),
+    )
     this.#keys.push(...keys)
     const host = this.#cluster.clientHost(name)
     const go = async (): Promise<void> => {
       for (let counter = 0; !this.#isOver; counter++) {
-        await new Promise<void>((resolve) => host.after(uniform(this.#random) * 40, resolve))
+        await new Promise<void>((resolve) => host.after(uniform(this.#random) * 20, resolve))
         if (this.#looking) continue
-        await this.#writeOne(cache, keys[this.#between(0, keys.length - 1)] as Key, `${number}.${counter}`)
+        const key = keys[this.#between(0, keys.length - 1)] as Key
+        await this.#writeOne(cache.region(key.region), key, `${number}.${counter}`)
       }
     }
     return { done: go() }
@@ -219,13 +236,19 @@ class Disaster {
     await time.advance(this.#between(0, 300) / 10)
     const spreadMs = this.#chance(0.5) ? 0 : this.#between(1, 400)
     this.#log.say(`ALL END, within ${spreadMs} ms`)
+    this.#endedMs = time.monotonicMs() + spreadMs
+    const orderlyShare = this.#chance(0.4) ? 0.8 : 0
     const endings = nodes.map(async (node) => {
-      await new Promise<void>((resolve) => time.after(uniform(this.#random) * spreadMs, resolve))
+      await sleep(time, uniform(this.#random) * spreadMs)
+      if (this.#chance(orderlyShare)) {
+        this.#log.say(`${node.nodeId} stops`)
+        const patienceMs = this.#chance(0.2) ? this.#between(0, 500) : STOP_MS_MAX
+        await within(time, patienceMs, this.#cluster.stopNode(node), () => undefined)
+      }
       this.#kill(node)
     })
-    await this.#cluster.run(Promise.all(endings), 10_000)
+    await this.#cluster.run(Promise.all(endings), 2 * STOP_MS_MAX)
     for (const node of nodes) if (this.#chance(0.2)) await this.#verify(node)
-    this.#endedMs = time.monotonicMs()
     // Usually pause the writers until all keys have been checked, because new writes would hide lost ones.
     this.#looking = this.#chance(0.8)
     if (disk !== undefined) disk[illness] = false
@@ -277,7 +300,7 @@ class Disaster {
   /**
    * Pauses the writers, and checks that no key was rolled back further than the last snapshots before the crash.
    * `floorMs` is the earliest time at which those snapshots can have started. Each key must have a value that it had at
-   * or after that time.
+   * or after that time. A key of the default region must have its newest value or none.
    */
   async #checkAllKeys(): Promise<void> {
     const { time } = this.#cluster
@@ -287,9 +310,11 @@ class Disaster {
     const writingMs = this.#isSlow ? WRITING_SLOWLY_MS : WRITING_MS
     const floorMs = this.#endedMs - Math.max(this.#intervalMs, writingMs) - writingMs
     for (const key of this.#keys) {
-      const entry = await this.#cluster.run(reader.getEntry(key.name), 30_000)
+      const entry = await this.#cluster.run(reader.region<string>(key.region).getEntry(key.name), 30_000)
       const value = entry?.value.split(':')[0]
-      this.#judge(key, value, entry?.version, floorMs)
+      if (key.region === KEPT) this.#judge(key, value, entry?.version, floorMs)
+      else if (entry === undefined) key.written = [NOTHING]
+      else this.#judge(key, value, entry.version, Number.POSITIVE_INFINITY)
     }
     this.#looking = false
   }
@@ -315,7 +340,8 @@ class Disaster {
       this.#log.violation(`${key.name} is still ${value}, which expired at ${stood.expiresAtMs}`)
     if (version !== undefined && stood.version !== undefined && compareVersions(version, stood.version) !== 0)
       this.#log.violation(`${key.name} has version ${text(version)}, and was given ${text(stood.version)}`)
-    if (value !== undefined) this.#found++
+    if (key.region !== KEPT) this.#resumed++
+    else if (value !== undefined) this.#found++
     if (stood !== written.at(-1)) this.#rolledBack++
     key.written = [{ ...stood, doneMs: 0 }]
   }

@@ -27,11 +27,6 @@ export interface LoadingPorts {
   readonly witness: ChangeWitness
   readonly timeoutMs: number
   readonly thinkMaxMs: number
-  /**
-   * Returns whether the key's partition was recovered after losing its in-sync replicas, and so may have lost
-   * acknowledged writes.
-   */
-  isLost(key: string): boolean
   /** Returns whether a lease may have lasted too long, because a machine was suspended and its clocks stopped. */
   areLeasesDoubtful(): boolean
   /** All loading applications of the run, including this one. */
@@ -204,10 +199,10 @@ export class LoadingApplication {
    * invalidated.
    */
   async #touch(key: string, call: () => Promise<boolean>): Promise<void> {
-    const { name, witness, isLost, violation } = this.#ports
+    const { name, witness, violation } = this.#ports
     const oldestMs = witness.oldestMs(key, false)
     await this.#attempt('touch', async () => {
-      if ((await call()) && !witness.mayExist(key, oldestMs) && !isLost(key))
+      if ((await call()) && !witness.mayExist(key, oldestMs))
         violation(
           `${name} touched ${key}, whose values are all older than a change at ${oldestMs.toFixed(1)}`,
         )
@@ -312,7 +307,7 @@ export class LoadingApplication {
     call: () => Promise<unknown>,
     limitMs: number,
   ): Promise<void> {
-    const { name, witness, host, isLost, areLeasesDoubtful, violation } = this.#ports
+    const { name, witness, host, areLeasesDoubtful, violation } = this.#ports
     const key = names[0] as string
     const oldestMs = Math.max(...names.map((name) => witness.oldestMs(name, acceptsStale)))
     const startedMs = host.monotonicMs()
@@ -326,7 +321,6 @@ export class LoadingApplication {
       if (
         complaint === undefined ||
         this.#joinedLoadWhileDisconnected(value ?? key, startedMs) ||
-        isLost(key === CROWDED ? (CROWD[0] as string) : key) ||
         (!isAlwaysCurrent && areLeasesDoubtful())
       )
         return

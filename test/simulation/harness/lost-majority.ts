@@ -7,7 +7,8 @@
  *
  * These invariants are checked in addition to the usual ones:
  * 1. A recovery is refused while a majority answers, and succeeds once no majority does.
- * 2. Each partition continues with the longest log that a survivor holds, and the entries of that log can be read.
+ * 2. Each partition continues with the longest log that a survivor holds. In a region with `keepAfterLoss`, the entries
+ *    of that log can be read.
  * 3. The regions are unchanged, and all epochs are higher than any epoch before the recovery.
  * 4. A former member never becomes a member or a voter again, and it stops when it returns.
  * 5. Writes that are acknowledged after the recovery are kept.
@@ -24,6 +25,7 @@ import type { Coverage } from './coverage.ts'
 import type { Faults } from './faults.ts'
 import { partitionOfKey } from './partition-history.ts'
 import type { RunLog } from './run-log.ts'
+import { KEPT } from './scenario.ts'
 import type { TopologyWatch } from './topology-watch.ts'
 
 export interface LostMajorityPorts {
@@ -258,7 +260,8 @@ export class LostMajority {
   }
 
   #partitionOf(key: string): number {
-    return partitionOfKey(key, this.#ports.partitions)
+    const { partitions, watch } = this.#ports
+    return partitionOfKey(key, partitions, watch.newest?.regions.find(({ name }) => name === KEPT)?.regionId)
   }
 
   async #until(what: string, holds: () => boolean): Promise<void> {

@@ -19,11 +19,6 @@ export interface NearReaderPorts {
   readonly random: SeededRandom
   readonly witness: ChangeWitness
   readonly stalenessMs: number
-  /**
-   * Returns whether the key's partition was recovered after losing its in-sync replicas, and so may have lost
-   * acknowledged writes.
-   */
-  isLost(key: string): boolean
   /** Returns whether this machine or a node was suspended, so that its clocks stopped. */
   areClocksDoubtful(): boolean
   violation(what: string): void
@@ -56,7 +51,7 @@ export class NearReader {
   }
 
   #peek(key: string): void {
-    const { name, cache, witness, stalenessMs, say, isLost, areClocksDoubtful, violation } = this.#ports
+    const { name, cache, witness, stalenessMs, say, areClocksDoubtful, violation } = this.#ports
     const value = cache.peek(key)
     if (value === undefined) return
     this.hits++
@@ -65,7 +60,7 @@ export class NearReader {
     const complaint =
       witness.complaint(key, value, oldestMs) ??
       witness.complaint(key, value, this.#ownMs.get(key) ?? Number.NEGATIVE_INFINITY)
-    if (complaint !== undefined && !isLost(key) && !areClocksDoubtful())
+    if (complaint !== undefined && !areClocksDoubtful())
       violation(`${name}, whose answers may be ${stalenessMs} ms old: ${complaint}`)
   }
 

@@ -31,6 +31,8 @@ export const LOADED: string = 'loaded'
 export const LOADED_ID: number = 2
 /** The name of the coherent region, which is created after the region `LOADED`. */
 export const COHERENT: string = 'coherent'
+/** The name of the region with `keepAfterLoss`, whose entries must outlive a forced recovery. */
+export const KEPT: string = 'kept'
 /**
  * The name of the region for the client that makes overlapping calls. It is the last of the cluster's initial regions.
  */
@@ -230,6 +232,7 @@ export function regionsOf({
   replicationFactor,
   loaders,
   coherent,
+  losesMajority,
   memoryLimitsBytes,
 }: Scenario): NonNullable<TestClusterOptions['regions']> {
   const isFull = memoryLimitsBytes.length > 0
@@ -246,6 +249,7 @@ export function regionsOf({
     ...(loaders > 0 ? [{ name: LOADED, ...ofKeys }] : []),
     ...(coherent > 0 ? [{ name: COHERENT, coherent: true, ...budget }] : []),
     ...(isFull ? [{ name: PAGES, policy }] : []),
+    ...(losesMajority ? [{ name: KEPT, keepAfterLoss: true, ...ofKeys }] : []),
     ...COLD_REGIONS,
     { name: ORDERED, sizeBytes: 64 * MIB },
   ].map((region) => ({ ...ofOthers, ...region }))

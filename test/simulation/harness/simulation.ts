@@ -31,6 +31,7 @@ import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
 import { addRemovedNode, ageClient, checkRest, LONG_IDLE_MS } from './old-age.ts'
+import { outdatedReads } from './outdated-reads.ts'
 import { OVERLAPPING, overlappingClient } from './overlapping-client.ts'
 import { before, partitionOfKey } from './partition-history.ts'
 import { PARTLY_HEALED_MS_MAX, PartlyHealed, PROBER } from './partly-healed.ts'
@@ -41,6 +42,7 @@ import { RunLog } from './run-log.ts'
 import {
   COHERENT,
   HASTY,
+  KEPT,
   LOADED,
   LOADED_ID,
   memoryOf,
@@ -116,6 +118,8 @@ class Run {
    */
   #grouped: Application | undefined
   readonly #groupedRecorder = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
+  /** Records the default and majority reads of the main clients, which rely on leases. */
+  readonly #leasedReads = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
   #pressure: MemoryPressure | undefined
   #lostMajority: LostMajority | undefined
   #coherentValue = 0
@@ -203,6 +207,7 @@ class Run {
     this.#coherentRecorder.close()
     this.#groupedRecorder.close()
     this.#checkHistory()
+    this.#checkReadsAreCurrent()
     return this.#report()
   }
 
@@ -372,6 +377,7 @@ class Run {
       host: this.#cluster.clientHost(name),
       random: new SeededRandom(this.#random.uint32()),
       recorder: this.#recorder,
+      leasedReads: this.#leasedReads,
       keys: this.#keys,
       thinkMaxMs,
       timeoutMs,
@@ -434,7 +440,7 @@ class Run {
   }
 
   async #loading(name: string): Promise<LoadingApplication> {
-    const { timeoutMs, thinkMaxMs, partitions } = this.#scenario
+    const { timeoutMs, thinkMaxMs } = this.#scenario
     const { nodes } = this.#cluster
     const cache = await this.#connect(name, { region: LOADED })
     return new LoadingApplication({
@@ -445,7 +451,6 @@ class Run {
       witness: this.#witness,
       timeoutMs,
       thinkMaxMs,
-      isLost: (key) => this.#watch.recovered.has(partitionOfKey(key, partitions, LOADED_ID)),
       areLeasesDoubtful: () => nodes.some(({ host }) => host.lostTimeWithin(LEASE_MAX_MS)),
       applications: this.#loaders,
       delayAnswers: (extraMs) => {
@@ -457,7 +462,6 @@ class Run {
   }
 
   async #nearReader(name: string): Promise<NearReader> {
-    const { partitions } = this.#scenario
     const random = new SeededRandom(this.#random.uint32())
     const host = this.#cluster.clientHost(name)
     host.setClockRate(0.95 + uniform(random) * 0.1)
@@ -473,7 +477,6 @@ class Run {
       random,
       witness: this.#witness,
       stalenessMs: maxStaleness,
-      isLost: (key) => this.#watch.recovered.has(partitionOfKey(key, partitions, LOADED_ID)),
       areClocksDoubtful: () =>
         host.lostTimeWithin(maxStaleness) ||
         this.#cluster.nodes.some((node) => node.host.lostTimeWithin(LEASE_MAX_MS + maxStaleness)),
@@ -612,7 +615,7 @@ class Run {
     const cluster = this.#cluster
     const disaster = new LostMajority({
       cluster,
-      cache: await cluster.connect({ timeout: 2000, connectTimeout: 20_000 }, 'ledger'),
+      cache: await cluster.connect({ region: KEPT, timeout: 2000, connectTimeout: 20_000 }, 'ledger'),
       random: new SeededRandom(this.#scenario.seed ^ 0x10_57ed),
       watch: this.#watch,
       coverage: this.#coverage,
@@ -720,6 +723,18 @@ class Run {
       return recoveredMs === undefined ? [operation] : before(operation, recoveredMs * 1e6)
     })
     this.#checkOne(grouped)
+  }
+
+  /** Checks the whole histories, also after losses of data. Reads that rely on leases count until a clock stops. */
+  #checkReadsAreCurrent(): void {
+    const untilClocksStop = ({ operations }: HistoryRecorder): HistoryOperation[] =>
+      operations.flatMap((operation) => before(operation, this.#doubtfulMs * 1e6))
+    const histories = [
+      [...this.#recorder.operations, ...untilClocksStop(this.#leasedReads)],
+      untilClocksStop(this.#coherentRecorder),
+      this.#groupedRecorder.operations,
+    ]
+    for (const problem of histories.flatMap(outdatedReads)) this.#log.violation(problem)
   }
 
   #checkOne(operations: readonly HistoryOperation[]): void {

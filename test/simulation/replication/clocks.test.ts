@@ -207,7 +207,7 @@ describe('snapshots', () => {
   }
 
   it('count the downtime of the cluster towards the time to live of their entries', async () => {
-    await start([0, 0, 0], { node: { snapshots: SNAPSHOTS } })
+    await start([0, 0, 0], { regions: [{ keepAfterLoss: true }], node: { snapshots: SNAPSHOTS } })
     const short = await Entries.write('short', 30_000)
     const long = await Entries.write('long', 120_000)
     await restart(30_000, 0)
@@ -219,7 +219,10 @@ describe('snapshots', () => {
   it.each([-HOUR_MS, HOUR_MS])(
     'restore entries that expire on time after the wall clock jumps by %i ms',
     async (jumpMs) => {
-      await start([-jumpMs, -jumpMs, -jumpMs], { node: { snapshots: SNAPSHOTS } })
+      await start([-jumpMs, -jumpMs, -jumpMs], {
+        regions: [{ keepAfterLoss: true }],
+        node: { snapshots: SNAPSHOTS },
+      })
       for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
       const short = await Entries.write('short', 30_000)
       const long = await Entries.write('long', 120_000)

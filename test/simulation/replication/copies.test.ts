@@ -221,6 +221,9 @@ describe('copying a partition to a new replica', () => {
   })
 })
 
+/** A default region whose entries show which copy is left after a loss. */
+const KEEPING = [{ keepAfterLoss: true }]
+
 describe('soon after all nodes have started from their snapshots', () => {
   const keys = keysOf(300)
 
@@ -228,8 +231,8 @@ describe('soon after all nodes have started from their snapshots', () => {
    * Restarts all nodes from their snapshots. Returns when the primaries serve but have not yet begun to copy their
    * partitions to the other nodes.
    */
-  async function restartAll(partitionCount: number) {
-    cluster = await ScriptedCluster.start({ node: { partitionCount, snapshots: SNAPSHOTS } })
+  async function restartAll(partitionCount: number, regions = KEEPING) {
+    cluster = await ScriptedCluster.start({ regions, node: { partitionCount, snapshots: SNAPSHOTS } })
     await cluster.fill(keys, 'old', { durability: 'all' })
     await cluster.stopAll()
     const release = cluster.network.hold(({ type }) => type === FrameType.ask)
@@ -240,7 +243,7 @@ describe('soon after all nodes have started from their snapshots', () => {
   }
 
   it('an orderly stop saves the writes and the deletes', async () => {
-    const release = await restartAll(6)
+    const release = await restartAll(6, [])
     await cluster.fill(keys.slice(0, 100), 'new')
     await cluster.run(cluster.cache.mdelete(keys.slice(100, 200)))
     const before = await cluster.read(keys)
@@ -310,7 +313,10 @@ describe('after two of three nodes have crashed', () => {
   }
 
   it('the surviving node saves its data when it stops, although it had fallen out of sync', async () => {
-    cluster = await ScriptedCluster.start({ node: { partitionCount: 1, snapshots: SNAPSHOTS } })
+    cluster = await ScriptedCluster.start({
+      regions: KEEPING,
+      node: { partitionCount: 1, snapshots: SNAPSHOTS },
+    })
     await cluster.fill(['key'], 1, { durability: 'all' })
     const { stalled } = await crashBefore(FrameType.syncBegin)
     await cluster.run(cluster.stopNode(stalled))
@@ -319,7 +325,7 @@ describe('after two of three nodes have crashed', () => {
   })
 
   it('a retried increment takes effect once, although the surviving node had not finished resynchronizing', async () => {
-    cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
+    cluster = await ScriptedCluster.start({ regions: KEEPING, node: { partitionCount: 1 } })
     await cluster.run(cluster.cache.increment('count'))
     for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
     const counted = cluster.cache.increment('count')
@@ -333,7 +339,7 @@ describe('after two of three nodes have crashed', () => {
   it.each([1500, 8000])(
     'the data is recovered from the surviving node, even if that node had stalled for %i ms',
     async (stallMs) => {
-      cluster = await ScriptedCluster.start()
+      cluster = await ScriptedCluster.start({ regions: KEEPING })
       const keys = keysOf(100)
       await cluster.fill(keys, 1, { durability: 'all' })
       const [stalled, others] = [cluster.node(2), cluster.nodes.slice(0, 2)]

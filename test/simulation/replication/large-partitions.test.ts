@@ -152,7 +152,11 @@ describe('a clear', () => {
 
   it('is preserved by snapshots that are taken while its entries are still being removed', async () => {
     const snapshots = { intervalMs: 100, onStop: false, keepFulls: 2, bytesPerSecond: 0 }
-    const cache = await start({ nodes: 1, node: { snapshots, replicationFactor: 1 } })
+    const cache = await start({
+      nodes: 1,
+      regions: [{ keepAfterLoss: true }],
+      node: { snapshots, replicationFactor: 1 },
+    })
     await fill(cache, 600)
     const [node] = cluster.nodes as [TestNode]
     // Keep this process from removing any cleared entry, so that the clear is still pending in the snapshot.

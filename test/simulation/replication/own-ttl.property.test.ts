@@ -154,7 +154,9 @@ describe('a restart of the time to live', () => {
       const cluster = await createTestCluster({
         seed,
         network: { slowShare: 0 },
-        regions: [{ name: 'default', ...(regionTtlMs === NEVER ? {} : { ttl: regionTtlMs }) }],
+        regions: [
+          { name: 'default', keepAfterLoss: true, ...(regionTtlMs === NEVER ? {} : { ttl: regionTtlMs }) },
+        ],
         node: { snapshots: { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } },
       })
       try {

@@ -13,7 +13,11 @@ const run = <T>(promise: Promise<T>): Promise<T> => cluster.run(promise)
 
 async function start(seed: number, withSnapshots = false): Promise<Cache> {
   const snapshots = { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
-  cluster = await createTestCluster({ nodes: 3, seed, ...(withSnapshots ? { node: { snapshots } } : {}) })
+  cluster = await createTestCluster({
+    nodes: 3,
+    seed,
+    ...(withSnapshots ? { regions: [{ keepAfterLoss: true }], node: { snapshots } } : {}),
+  })
   return cluster.connect({ timeout: 10_000 })
 }
 

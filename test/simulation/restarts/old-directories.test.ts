@@ -68,14 +68,19 @@ async function openCluster(level: number, ending: Ending) {
 }
 
 describe.each(LEVELS)('the data directories of feature level %i', (level) => {
-  it('open after an orderly stop, and again after a power loss', async () => {
+  it('open whole after an orderly stop, and undo no delete after a later power loss', async () => {
     const old = await openCluster(level, 'stopped')
     const { cluster } = old
     old.start(...cluster.nodes)
-    await old.healed()
+    await old.expectData()
+    await cluster.waitFor(() => levelOf(old.topology()) === SUPPORTED_LEVELS.max, 60_000)
+    await cluster.time.advance(100)
+    const cache = await cluster.connect({ timeout: '30s' })
+    expect(await cluster.run(cache.delete('user'))).toBe(true)
     for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
     old.start(...cluster.nodes)
-    await old.expectData()
+    await old.healed()
+    expect(await cluster.run(cache.get('user'))).toBeUndefined()
   })
 
   it('open after a power loss, with the change that the open vote had decided', async () => {

@@ -30,6 +30,8 @@ async function start(seed: number, snapshots: Partial<SnapshotOptions> = {}): Pr
   cluster = await createTestCluster({
     nodes: 3,
     seed,
+    // The region keeps its entries after a crash, which shows what the snapshots hold.
+    regions: [{ keepAfterLoss: true }],
     node: { snapshots: { ...SNAPSHOTS, ...snapshots } },
     log: (node) => {
       const keep = (message: string, fields: Readonly<Record<string, unknown>> = {}): void =>

@@ -329,7 +329,11 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   clusterSchedule(
     'invalidation stamps are restored from the snapshot after a restart',
     ['snapshot-has-marks'],
-    { nodes: 1, node: { snapshots: { intervalMs: 1000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } } },
+    {
+      nodes: 1,
+      regions: [{ keepAfterLoss: true }],
+      node: { snapshots: { intervalMs: 1000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } },
+    },
     async (cluster) => {
       const cache = await cluster.connect()
       await cluster.run(cache.set('k', 'old'))

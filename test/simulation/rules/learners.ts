@@ -155,7 +155,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
   schedule(
     'a lost partition is not recovered from the incomplete copy on a learner',
     ['recovered-whole'],
-    { replicas: 2 },
+    { replicas: 2, region: { keepAfterLoss: true } },
     async (bench) => {
       const client = await bench.client(0)
       await bench.write(client, 'k', 'old', { durability: 3 })

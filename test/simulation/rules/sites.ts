@@ -230,6 +230,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     {
       cluster: {
         nodes: 3,
+        regions: [{ keepAfterLoss: true }],
         node: { snapshots: { intervalMs: 4000, onStop: false, keepFulls: 1, bytesPerSecond: 0 } },
       },
     },

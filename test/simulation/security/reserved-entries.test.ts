@@ -68,7 +68,7 @@ it('a caller without the required role can neither find nor change a role-restri
 
 it('entries stay restricted to their roles after a takeover and after a restart from snapshots', async () => {
   const snapshots = { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
-  guarded = await GuardedCluster.open({ seed: 22, node: { snapshots } })
+  guarded = await GuardedCluster.open({ seed: 22, regions: [{ keepAfterLoss: true }], node: { snapshots } })
   const { cluster } = guarded
   const [staff, web] = [await guarded.connect('staff'), await guarded.connect('web')]
   const large = 'x'.repeat(200_000)

@@ -13,7 +13,12 @@ const KEYS = Array.from({ length: 200 }, (_, i) => `k${i}`)
 
 async function open(seed: number): Promise<Cache> {
   const snapshots = { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
-  cluster = await createTestCluster({ nodes: 3, seed, node: { snapshots } })
+  cluster = await createTestCluster({
+    nodes: 3,
+    seed,
+    regions: [{ keepAfterLoss: true }],
+    node: { snapshots },
+  })
   return cluster.connect({ timeout: 5000 })
 }
 

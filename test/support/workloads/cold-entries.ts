@@ -25,8 +25,6 @@ interface Model {
   readonly region: string
   /** The states that the entry may have now. There are several after a write whose outcome is unknown. */
   possible: State[]
-  /** The earlier states to which the entry may revert if its partition loses data. */
-  readonly earlier: State[]
 }
 
 const LARGE_BYTES = 70_000
@@ -61,7 +59,7 @@ export class ColdEntries {
       await rows.set(key, value)
       // Delete the cached entry of every second row, so that the value exists only in the pending database write.
       if (i % 2 === 1) await client.region(COLD_ROWS).evict(key)
-      this.#models.set(key, { region: COLD_ROWS, possible: [plain(value)], earlier: [] })
+      this.#models.set(key, { region: COLD_ROWS, possible: [plain(value)] })
     })
   }
 
@@ -78,9 +76,8 @@ export class ColdEntries {
     const keyOf = (at: number): string => `key:${10 * at}`
     const added = textOf(`added:${n}`, n % 16 === 0 && n < 160 ? LARGE_BYTES : 50)
     const attempt = async (key: string, next: State, write: Promise<unknown>): Promise<void> => {
-      const model = this.#models.get(key) ?? { region: COLD, possible: [undefined], earlier: [] }
+      const model = this.#models.get(key) ?? { region: COLD, possible: [undefined] }
       this.#models.set(key, model)
-      model.earlier.push(...model.possible)
       model.possible.push(next)
       await write.then(() => model.possible.splice(0, model.possible.length - 1), ignore)
     }
@@ -95,7 +92,7 @@ export class ColdEntries {
 
   /**
    * Reads every entry and compares it with the model.
-   * @param isLost returns whether the key's partition has lost data, so that the entry may have any earlier state
+   * @param isLost returns whether the key's partition has lost data, so that the entry may be missing
    * @returns a description of each difference
    */
   async differences(
@@ -119,7 +116,7 @@ export class ColdEntries {
       if (model.possible.some(isFound)) return
       // After a data loss, a counter may have any value, because an increment that is retried across the loss may count
       // twice.
-      const isExcused = [undefined, ...model.earlier].some(isFound) || key.startsWith('counted:')
+      const isExcused = found === undefined || key.startsWith('counted:')
       if (isExcused && isLost(model.region, key)) model.possible = [found]
       else differences.push(`${key} is ${shown(found)} instead of ${model.possible.map(shown).join(' or ')}`)
     })
@@ -136,8 +133,7 @@ export class ColdEntries {
 
   async #writeOne(cache: Cache, i: number): Promise<void> {
     const key = `key:${i}`
-    const note = (state: State, ...earlier: State[]): void =>
-      void this.#models.set(key, { region: COLD, possible: [state], earlier })
+    const note = (state: State): void => void this.#models.set(key, { region: COLD, possible: [state] })
     if (i % 10 === 9) {
       await cache.increment(key, i)
       return note(plain(i))
@@ -159,7 +155,7 @@ export class ColdEntries {
     await cache.set(key, value, options)
     if (i % 10 === 8) await cache.delete(key)
     const written = { value, tags: options.tags ?? [], expires: 'ttl' in options, stale: false }
-    note(becomes === 'absent' ? undefined : { ...written, stale: becomes === 'stale' }, written)
+    note(becomes === 'absent' ? undefined : { ...written, stale: becomes === 'stale' })
   }
 }
 

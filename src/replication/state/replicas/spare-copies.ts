@@ -18,8 +18,10 @@ import type { Replica } from './replica.ts'
 /** The process that saved a copy during an orderly shutdown, after it had stopped accepting writes. */
 export interface StoppedProcess {
   readonly incarnation: string
-  /** The processes (by incarnation) that may have become primary after that shutdown. */
+  /** Further processes whose orderly stop a coordinator of version 1.5 demands. This release names and demands none. */
   readonly members: readonly string[]
+  /** The partition epoch at which the partition had started over with this copy, if the copy was current then. */
+  readonly resumedAt?: number | undefined
 }
 
 export interface SavedStop extends StoppedProcess {
@@ -32,6 +34,8 @@ export interface CompleteCopy extends LogEnd {
   readonly stop?: SavedStop | undefined
   /** The partition epoch up to which the copy lacks no write, if that is known. */
   readonly completeUntilEpoch?: number
+  /** Whether the copy was loaded below feature level 12, where an orderly stop may have left no mark (R178). */
+  readonly isOfEarlierLevel?: boolean
 }
 
 /** Log position of a loaded partition when its snapshot was made. */
@@ -39,6 +43,7 @@ export interface SnapshotPosition extends LogEnd {
   /** Partition time at loading: that of the snapshot, plus the wall-clock time since then. */
   readonly clockMs: number
   readonly stop?: SavedStop | undefined
+  readonly isOfEarlierLevel?: boolean
 }
 
 /** After this time, a copy is kept only if it is complete and may still be needed. */
@@ -116,6 +121,7 @@ export class SpareCopies {
       sequence: end.sequence,
       source: 'snapshot',
       stop: end.stop,
+      isOfEarlierLevel: end.isOfEarlierLevel === true,
     })
     this.#freeAtMs.set(partition, nowMs + RETAIN_MS)
   }
