@@ -7,11 +7,12 @@
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
-import { TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { TestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { levelOf } from '../../../src/topology/feature-levels/features.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { type Ending, expectWritten, LEVELS, simulatedDisks } from '../../fixtures/fixtures.ts'
+import { rule } from '../../support/clusters/guarded-cluster.ts'
 import { unhealed } from '../harness/healing.ts'
 
 const SNAPSHOTS = { intervalMs: 1000, onStop: true, keepFulls: 1, bytesPerSecond: 0 }
@@ -27,9 +28,13 @@ async function fill(disk: SimulatedDisk | undefined, values: Record<string, stri
 }
 
 /** Returns a cluster with the stored disks, in which no node runs yet. */
-async function openCluster(level: number, ending: Ending) {
+async function openCluster(level: number, ending: Ending, options: TestClusterOptions = {}) {
   // The earlier release ran with seed 1, which would give the new processes the incarnations of the old ones.
-  const cluster = new TestCluster({ seed: 2, node: { partitionCount: 4, snapshots: SNAPSHOTS } })
+  const cluster = new TestCluster({
+    ...options,
+    seed: 2,
+    node: { ...options.node, partitionCount: 4, snapshots: SNAPSHOTS },
+  })
   const violations = new Set<string>()
   onTestFinished(() => {
     cluster.close()
@@ -88,6 +93,18 @@ describe.each(LEVELS)('the data directories of feature level %i', (level) => {
     old.start(...old.cluster.nodes)
     await old.expectData()
     expect(old.topology().regions.map(({ name }) => name)).toContain('voted')
+  })
+
+  it('open with authentication, and get a key for callers and the configured access rules', async () => {
+    const access = [rule({ pattern: '*', roles: ['shop'], permissions: ['read', 'write', 'delete'] })]
+    const old = await openCluster(level, 'openVote', {
+      node: { access },
+      authenticator: { identify: () => ({ name: 'ada', roles: ['shop'], proof: 'token' }) },
+    })
+    old.start(...old.cluster.nodes)
+    await old.healed()
+    await old.expectData()
+    expect(old.topology().security).toMatchObject({ callerKey: expect.any(String), rules: access })
   })
 
   it('open while the rebalance is paused', async () => {
