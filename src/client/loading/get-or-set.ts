@@ -37,6 +37,7 @@ import {
   isFailedLoadClass,
   isRefreshDue,
   type LoadSettings,
+  valueOfFallback,
 } from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, loadDurations } from './load-tables.ts'
@@ -44,7 +45,7 @@ import { coversTags, tryEncodeTags } from './load-tags.ts'
 import { whenStoredElsewhere } from './stored-elsewhere.ts'
 
 /** These errors are not caused by an outage. They are thrown, because loading without the cluster would hide them. */
-const CALLER_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
+export const CALLER_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
   'UNKNOWN_REGION',
@@ -450,7 +451,7 @@ export class GetOrSet {
       return this.#serveStale(call, stale)
     }
     if (fallback === undefined) throw end.error
-    return typeof fallback === 'function' ? (fallback as () => unknown)() : fallback
+    return valueOfFallback(fallback)
   }
 
   /** Returns the stale value, and counts it in the metrics. */

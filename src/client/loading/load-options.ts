@@ -105,6 +105,10 @@ export function isFailedLoadClass(fallback: unknown): boolean {
   return typeof fallback === 'function' && fallback.prototype instanceof FailedLoad
 }
 
+export function valueOfFallback(fallback: unknown): unknown {
+  return typeof fallback === 'function' ? (fallback as () => unknown)() : fallback
+}
+
 /**
  * The key of an internal read option. Cache warming sets it to a function that adjusts the options with which a missing
  * entry is loaded from the region's backing store.

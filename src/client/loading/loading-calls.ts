@@ -8,14 +8,16 @@ import { checkKey } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
 import { keysOf } from '../operations/many-keys.ts'
 import { Breaker } from './breaker.ts'
-import { GetOrSet } from './get-or-set.ts'
+import { CALLER_ERROR_CODES, GetOrSet } from './get-or-set.ts'
 import { LoadBatch } from './load-batch.ts'
 import {
   type GetOrSetOptions,
+  isFailedLoadClass,
   type Loader,
   type LoaderOfMany,
   type LoadSettings,
   loadSettings,
+  valueOfFallback,
 } from './load-options.ts'
 import type { LoadCall } from './load-run.ts'
 
@@ -120,7 +122,15 @@ function getOrLoadGuarded(
   options: GetOrSetOptions | undefined,
   isBatched: boolean,
 ): Promise<unknown> {
-  return guard.run(key, options ?? {}, () => getOrLoad(guard.calls, key, load, options, isBatched))
+  const run = (given: GetOrSetOptions): Promise<unknown> =>
+    guard.run(key, given, () => getOrLoad(guard.calls, key, load, given, isBatched))
+  const { fallback, ...others } = options ?? {}
+  if (fallback === undefined || isFailedLoadClass(fallback)) return run(options ?? {})
+  // The fallback is applied last, because it would hide the error by which the guard learns of a partial row.
+  return run(others).catch((error: unknown) => {
+    if (error instanceof CacheError && CALLER_ERROR_CODES.has(error.code)) throw error
+    return valueOfFallback(fallback)
+  })
 }
 
 /** Runs `getOrSet` for a read of a region that is backed by a store. The store uses its own circuit breaker. */

@@ -6,6 +6,7 @@ import type { Cache } from '../../../../src/client/cache.ts'
 import { ADA, openTable } from './stored-table.ts'
 
 const PARTS = [{ name: 'Eve' }, { city: 'Rome' }]
+const FALLBACK = { name: 'Guest' }
 const FORMATS = {
   plain: {},
   schema: {
@@ -23,6 +24,7 @@ const READS: Readonly<Record<string, (users: Cache) => Promise<unknown>>> = {
   getEntry: async (users) => (await users.getEntry('a'))?.value,
   mget: async (users) => (await users.mget(['a']))[0],
   getOrSet: (users) => users.getOrSet('a', () => ADA),
+  'getOrSet with a fallback': (users) => users.getOrSet<unknown>('a', () => ADA, { fallback: FALLBACK }),
   getOrSetMany: async (users) => (await users.getOrSetMany(['a'], () => [ADA]))[0],
   wrap: (users) => users.wrap(() => ADA, { key: () => 'a', ttl: '1m' })(),
   'a failed condition': async (users) => {
@@ -55,7 +57,8 @@ describe.for(['is up', 'has gone down', 'was never reached'] as const)('if the d
         row = { ...row, ...part }
         for (const [name, read] of Object.entries(READS)) {
           const outcome = await run(read(reader).catch(({ code }) => code))
-          expect(outcome, name).toEqual(state === 'is up' ? row : 'STORAGE_FAILED')
+          const failure = name.includes('fallback') ? FALLBACK : 'STORAGE_FAILED'
+          expect(outcome, name).toEqual(state === 'is up' ? row : failure)
         }
       }
     },
