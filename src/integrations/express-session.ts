@@ -19,9 +19,10 @@ import { systemClock } from '../adapters/system/clock.ts'
 import type { Cache } from '../client/cache.ts'
 import type { Entry } from '../client/operations/entry.ts'
 import { parseTtlMs } from '../client/options/client-options.ts'
-import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { checkType, isOptionsObject, oneOf, refuseUnknown } from '../kernel/option-checks.ts'
+import { isOutage } from '../kernel/timing/retrying.ts'
 import type { Duration } from '../kernel/units.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 import { checkedKey } from './key-checks.ts'
@@ -282,7 +283,14 @@ export class RingcacheStore extends Store {
   async #destroy(sid: string): Promise<void> {
     if (Array.isArray(sid) && sid.length > 1) throw invalidArgument('destroy takes one session id')
     const cache = await this.#source.cache()
-    await cache.set(this.#prefix + checkedKey(sid), DESTROYED, { ttl: DESTROYED_TTL, ...this.#mark(cache) })
+    const key = this.#prefix + checkedKey(sid)
+    try {
+      await cache.set(key, DESTROYED, { ttl: DESTROYED_TTL, ...this.#mark(cache) })
+    } catch (error) {
+      if (!isOutage(toCacheError(error))) throw error
+      // Unlike the tombstone, a delete is accepted by the last copy, and is repeated if it fails too.
+      await cache.delete(key)
+    }
   }
 
   async #all(): Promise<SessionData[]> {

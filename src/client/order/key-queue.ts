@@ -210,7 +210,7 @@ export class RegionQueues<O extends QueuedOperation<O>> {
 
   addWrite(write: O): void {
     const { key, keySlot } = write
-    if (this.laterChanges.length > 0 && !write.hasReadPoint) this.#noteChange(key)
+    if (this.laterChanges.length > 0 && !write.hasReadPoint) this.noteChange(key)
     this.events.promoteReads(keySlot)
     if (this.#uncontendedWrites[keySlot] !== undefined || this.#queues.get(key, keySlot) !== undefined) {
       this.queueOf(key, keySlot).add(write)
@@ -220,9 +220,14 @@ export class RegionQueues<O extends QueuedOperation<O>> {
     this.#adjustBusyKeys(keySlot, 1)
   }
 
+  /** Tells the open read points that this client has changed the key. */
+  noteChange(key: string): void {
+    for (const changes of this.laterChanges) changes.addKey(key)
+  }
+
   /** Adds a write of several keys (an atomic group) to the queue of a key other than its first. */
   join(write: O, key: string): void {
-    this.#noteChange(key)
+    this.noteChange(key)
     const queue = this.queueOf(key)
     this.events.promoteReads(queue.slot)
     queue.add(write)
@@ -255,10 +260,6 @@ export class RegionQueues<O extends QueuedOperation<O>> {
     if (!queue.isIdle || this.#queues.get(queue.key, queue.slot) !== queue) return
     this.#queues.delete(queue)
     this.#adjustBusyKeys(queue.slot, -1)
-  }
-
-  #noteChange(key: string): void {
-    for (const changes of this.laterChanges) changes.addKey(key)
   }
 
   #adjustBusyKeys(slot: number, delta: number): void {

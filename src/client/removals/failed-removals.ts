@@ -116,7 +116,7 @@ class FailedRemovals implements RemovalGate, FeatureHooks {
   }
 
   add(region: RegionHandle, removal: Removal, number: number, write: PendingOperation | undefined): void {
-    const { router, near } = this.#core
+    const { router, near, order } = this.#core
     if (router.isClosed || !this.#mayRepeatIn(region.name) || !isValid(region, removal)) return
     const owed = this.#regions.getOrInsertComputed(
       region.name,
@@ -125,6 +125,8 @@ class FailedRemovals implements RemovalGate, FeatureHooks {
           this.#report(region.name, refused, 'refused'),
         ),
     )
+    // Neither a delete that was refused at once nor its repeat enters the call order, where warming would learn of it.
+    if (removal.kind === 'key') order.of(region).noteChange(region.prefix + removal.name)
     // Reads that ran beside the removal may have filled the near cache again.
     if (removal.kind === 'key') near?.onWrite(region, removal.name)
     else if (removal.kind === 'tag') near?.dropTags(region, [removal.name])

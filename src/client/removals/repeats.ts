@@ -6,7 +6,7 @@
 
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import { GlobIndex } from '../../kernel/glob/glob-index.ts'
-import { DurabilityCode, Flag, ReadCode } from '../../wire/operations.ts'
+import { DurabilityCode, Flag, INVALIDATED_TAGS_MAX, Opcode, ReadCode } from '../../wire/operations.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
@@ -14,9 +14,9 @@ import { describeClear } from '../operations/clear-request.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { literalStart } from '../searches/literal-start.ts'
 import { createPageFetcher, encodePattern, SCAN_BUCKETS } from '../searches/scan.ts'
-import { allAnswers } from '../searches/search.ts'
+import { allAnswers, search } from '../searches/search.ts'
 import { sendsToOtherSites } from '../sites/site-call.ts'
-import { describeInvalidations } from '../tags/invalidation-requests.ts'
+import { describeInvalidations, encodeInvalidation, portionsOf } from '../tags/invalidation-requests.ts'
 import type { Removal } from './removal.ts'
 
 /** A repeat that fails with one of these codes would fail again. */
@@ -87,9 +87,32 @@ async function sendGroup(calls: RegionCalls, at: number, group: readonly Removal
   const names = group.map(({ name }) => name)
   if (kind === 'clear') await calls.request({ ...describeClear(calls.region, DurabilityCode.region, 0), at })
   else if (kind === 'pattern') await deleteByPatterns(calls, at, names)
-  else
-    for (const request of describeInvalidations(calls.region, names, staleMs))
-      await calls.request({ ...request, at })
+  else await invalidateTagsIn(calls, at, names, staleMs)
+}
+
+/**
+ * Uses the search INVALIDATE_TAGS, as the failed call did. Unlike INVALIDATE, it gives the tags the invalidation stamp
+ * that warming checks, and needs no permission for the whole region. A region that sends its changes to other sites
+ * refuses the search.
+ */
+async function invalidateTagsIn(
+  calls: RegionCalls,
+  partition: number,
+  tags: readonly string[],
+  staleMs: number,
+): Promise<void> {
+  const operation = {
+    method: 'invalidateTags',
+    opcode: Opcode.invalidateTags,
+    flags: Flag.tags,
+    partition,
+  } as const
+  for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
+    const rest = encodeInvalidation(portion, staleMs)
+    if ((await search(calls, { ...operation, rest }, undefined)) !== undefined) continue
+    for (const request of describeInvalidations(calls.region, portion, staleMs))
+      await calls.request({ ...request, at: partition })
+  }
 }
 
 async function deleteByPatterns(calls: RegionCalls, at: number, globs: readonly string[]): Promise<void> {

@@ -18,6 +18,8 @@ export interface SearchOperation {
   readonly flags: number
   /** The encoded fields of the request that follow the list of partitions. */
   readonly rest: Uint8Array
+  /** Restricts the search to one partition. */
+  readonly partition?: number
   /** Throws a CacheError if the request must not be sent to this node. */
   readonly checkLink?: (link: Link) => void
   /**

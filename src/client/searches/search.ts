@@ -28,7 +28,8 @@ export async function search(
 ): Promise<number[] | undefined> {
   const { core, region } = calls
   const found: number[] = []
-  for (let lists = regionPartitionLists(calls); ;) {
+  const { partition: only } = operation
+  for (let lists = only === undefined ? regionPartitionLists(calls) : [new PartitionList([only])]; ;) {
     const requests = lists.map((list): Promise<SearchAnswer> => {
       const request = calls.request(describeSearch(region, list, operation), options)
       if (onNodeError === undefined) return request

@@ -1,13 +1,17 @@
 /** Tests which failed removals a client repeats, what it reports, and what `close` waits for. */
 
+import { promisify } from 'node:util'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { type CacheClient, openLazyClient } from '../../../src/client/cache-client.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { FAILED_REMOVALS_MAX } from '../../../src/client/removals/failed-removals.ts'
 import type { LostRemoval } from '../../../src/client/removals/removal.ts'
+import { RingcacheStore } from '../../../src/integrations/express-session.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
+import { Warmer } from '../../../src/warming/index.ts'
+import { GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
 import { cutOff, refuseRelays } from '../../support/workloads/outages.ts'
 
 const REGIONS = [
@@ -67,6 +71,83 @@ describe('a removal that fails in an outage', () => {
     await cluster.time.advance(10)
     await fail(cache.delete('k'))
     expect(await run(Promise.all([earlier, cache.getOrSet('k', () => 'new')]))).toEqual(['old', 'new'])
+  })
+
+  it('keeps an update from joining one that was called before it', async () => {
+    const { cache, cluster, run, fail } = await setUp()
+    await run(cache.set('k', 'old'))
+    cluster.network.delay('app', 'node-1', 200)
+    const earlier = cache.update('k', (value) => value)
+    await fail(cache.delete('k', { timeout: 20 }))
+    const later = cache.update('k', (value) => `after ${value}`)
+    expect(await run(Promise.all([earlier, later]))).toEqual(['old', 'after undefined'])
+  })
+
+  it.for(['delete', 'mdelete', 'invalidateTags', 'clear'] as const)(
+    'keeps warming from storing a row that was read before it (%s)',
+    async (method) => {
+      const { cache, cluster, other, run, fail, cut, heal } = await setUp()
+      const rows = Promise.withResolvers<string[]>()
+      const warmer = new Warmer(cache, { host: cluster.clientHost('app') })
+      const warmed = warmer.warm(() => rows.promise, {
+        key: String,
+        value: () => 'old',
+        tags: 'k',
+        ttl: '1h',
+      })
+      await cluster.time.advance(100)
+      await cut()
+      await fail(
+        method === 'clear' ? cache.clear() : method === 'mdelete' ? cache.mdelete(['k']) : cache[method]('k'),
+      )
+      await heal()
+      rows.resolve(['k'])
+      await run(warmed)
+      expect(await run(other.get('k'))).toBeUndefined()
+    },
+  )
+
+  it('reaches the reads that name its tag, and the loads of other clients', async () => {
+    const { cache, cluster, other, run, fail, cut, heal } = await setUp()
+    await run(cache.set('untagged', 'old'))
+    await cut()
+    const row = Promise.withResolvers<string>()
+    const loaded = other.getOrSet('loading', () => row.promise, { tags: 't', hardTimeout: '1m' })
+    await cluster.time.advance(10)
+    await fail(cache.invalidateTags('t'))
+    await heal()
+    row.resolve('old')
+    await run(loaded)
+    const reads = [other.getOrSet('untagged', () => 'new', { tags: 't' }), other.get('loading')]
+    expect(await run(Promise.all(reads))).toEqual(['new', undefined])
+  })
+
+  it('is reported if the cluster refuses its repeat, and the others take effect', async () => {
+    const guarded = await GuardedCluster.open({ nodes: 1 })
+    const { cluster } = guarded
+    onTestFinished(() => cluster.close())
+    await guarded.allow(
+      { pattern: 'own:*', permissions: ['read', 'write', 'delete'], roles: ['web'] },
+      { pattern: '*', permissions: ['read', 'write'], roles: ['web'] },
+    )
+    const cache = await guarded.connect('web')
+    const lost: LostRemoval[] = []
+    cache.on('removalLost', (what) => lost.push(what))
+    const keys = ['own:a', 'own:b', 'a', 'b']
+    await cluster.run(cache.mset(keys.map((key) => [key, 1, { tags: key }] as const)))
+    cluster.network.cut('web', 'node-1')
+    await cluster.run(cache.get('probe', { fallback: 0 }))
+    await cluster.waitFor(() => cache.status === 'disconnected')
+    expect(await guarded.codeOf(cache.mdelete(['own:a', 'a']))).toBe('UNAVAILABLE')
+    expect(await guarded.codeOf(cache.invalidateTags(['own:b', 'b']))).toBe('UNAVAILABLE')
+    cluster.network.healAll()
+    cluster.network.reset('web', 'node-1')
+    await cluster.time.advance('10s')
+    expect(await cluster.run(cache.mget(keys))).toEqual([undefined, undefined, 1, 1])
+    expect(lost.map(({ kind, name, reason }) => `${kind} ${name} ${reason}`).sort()).toEqual([
+      'key a refused',
+      'tag b refused',
+    ])
   })
 
   it('is repeated for the keys that a long mdelete has not sent', async () => {
@@ -161,6 +242,34 @@ describe('a removal that fails in an outage', () => {
     await fail(cache.invalidateTags('one more'))
     await cluster.time.advance(1)
     expect(lost).toEqual([{ region: 'default', kind: 'tag', name: 'one more', reason: 'limit' }])
+  })
+})
+
+describe('a logout', () => {
+  const SESSION = JSON.stringify({ cookie: {}, user: 'ada' })
+  const logOut = (cache: Cache): Promise<void> => {
+    const store = new RingcacheStore({ cache })
+    return promisify(store.destroy.bind(store))('id')
+  }
+
+  it('is made up for if it fails in an outage', async () => {
+    const { cache, other, run, fail, cut, heal } = await setUp()
+    await run(cache.set('sess:id', SESSION))
+    await cut()
+    await fail(logOut(cache))
+    await heal()
+    expect(await run(other.get('sess:id'))).toBeUndefined()
+  })
+
+  it('succeeds while fewer copies are in sync than the region needs', async () => {
+    const cluster = await createTestCluster({ nodes: 3, regions: [{ minInSync: 3 }] })
+    onTestFinished(() => cluster.close())
+    const cache = await cluster.connect()
+    await cluster.run(cache.set('sess:id', SESSION))
+    for (const node of cluster.nodes.slice(2)) cluster.killNode(node)
+    await cluster.time.advance('2s')
+    await cluster.run(logOut(cache))
+    expect(await cluster.run(cache.get('sess:id'))).toBeUndefined()
   })
 })
 
