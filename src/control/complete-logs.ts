@@ -9,18 +9,18 @@
  * primary leaves the earlier primaries in the topology (replication/failover/failover.ts), so they are checked as well.
  */
 
-import type { Topology } from '../topology/topology.ts'
+import type { NodeIndex, PartitionRecord, Topology } from '../topology/topology.ts'
 import { setsToHold } from '../topology/validity.ts'
 
-/** @param savers the incarnations of the processes that saved one of the loaded copies when they stopped */
-export function isLogComplete(
-  { nodes, partitions }: Topology,
-  partition: number,
+/**
+ * Returns the primaries whose last writes may be missing. The newest copy is complete if there are none.
+ * @param savers the incarnations of the processes that saved one of the loaded copies when they stopped
+ */
+export function unsavedPrimaries(
+  { nodes }: Topology,
+  record: PartitionRecord,
   savers: readonly string[],
-): boolean {
-  const record = partitions[partition]
-  return (
-    record !== undefined &&
-    setsToHold(record).every(({ primary }) => savers.some((saver) => saver === nodes[primary]?.incarnation))
-  )
+): NodeIndex[] {
+  const primaries = new Set(setsToHold(record).map(({ primary }) => primary))
+  return [...primaries].filter((primary) => !savers.some((saver) => saver === nodes[primary]?.incarnation))
 }

@@ -219,6 +219,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
         isLinked: (nodeId) => this.#links.to(nodeId) !== undefined,
         isHung: isRuleEnabled(ports.brokenRules, 'silent-gets-no-learners') ? ports.isHung : () => false,
         runs: (process) => this.diskOf(process) !== undefined,
+        hasMajority: () => this.hasMajority,
         phases: this.#phases,
       },
       (process) => this.#levelsOf(process),
@@ -716,6 +717,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     }
     this.#reportDeaths()
     for (const change of this.#returnWaits.changes(topology, nowMs)) this.#proposals.propose(change)
+    this.#tasks.observe(topology)
     if (this.coordinator === this.#options.nodeId) {
       for (const change of this.#tasks.changes(topology)) this.#proposals.propose(change)
     }

@@ -22,6 +22,7 @@ import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../to
 import { isBlocked, lacksValidSet, setsToHold, validInSync } from '../topology/validity.ts'
 import { nextVoterChange } from '../topology/voters.ts'
 import type { CopyPositions } from './copy-positions.ts'
+import { LateNodes } from './late-nodes.ts'
 import { type LevelsOf, LevelWatch } from './level-watch.ts'
 import type { NodeOptions } from './node-options.ts'
 import { majorityStays, type NodePhases } from './node-phases.ts'
@@ -42,6 +43,8 @@ interface Survey {
   readonly endedMs: number
   /** Whether every process that may still run has answered. */
   readonly isComplete: boolean
+  /** Whether a process has not answered that has just joined, and whose stream may not be open yet. */
+  readonly lacksNewcomer: boolean
 }
 
 /** What this node knows about other nodes from its own streams to them. */
@@ -52,6 +55,8 @@ export interface PeerView {
   isHung(nodeId: string): boolean
   /** Whether a stream to exactly this process is open. By default, every process counts as connected. */
   runs?(process: ProcessName): boolean
+  /** Whether a majority of the voters answers. By default, it does. */
+  hasMajority?(): boolean
   /** Tells which nodes are stopping or loading snapshots. By default, none is. */
   readonly phases?: Pick<NodePhases, 'isStopping' | 'handoffTargetsOf' | 'isAnyLoading'>
 }
@@ -64,10 +69,14 @@ export class CoordinatorTasks {
   readonly #contacts: PeerView
   readonly #rebalance: RebalanceDriver
   readonly #levels: LevelWatch
+  readonly #lateNodes: LateNodes
   /** When each voter's node was first seen as failed. */
   readonly #voterFailedSinceMs = new Map<string, number>()
   /** When each partition was first seen without a valid in-sync set. */
   readonly #invalidSinceMs = new Map<number, number>()
+  /** Since when each running process of the topology is seen as up, by incarnation. */
+  #upSinceMs: ReadonlyMap<string, number> = new Map()
+  #observedEpoch: number | undefined
   #checkedMs = Number.NEGATIVE_INFINITY
   #checkedEpoch = 0
   /** The last topology in which every partition had a valid in-sync set. */
@@ -94,6 +103,20 @@ export class CoordinatorTasks {
     this.#liveness = liveness
     this.#rebalance = new RebalanceDriver(options.rebalance)
     this.#levels = new LevelWatch(levelsOf)
+    this.#lateNodes = new LateNodes(positions)
+  }
+
+  /** Follows the states of the nodes. Every node calls this on each tick, because any may become the coordinator. */
+  observe(topology: Topology): void {
+    if (topology.epoch === this.#observedEpoch) return
+    this.#observedEpoch = topology.epoch
+    this.#lateNodes.observe(topology)
+    const nowMs = this.#clock.monotonicMs()
+    this.#upSinceMs = new Map(
+      topology.nodes
+        .filter(({ state }) => isUp(state))
+        .map(({ incarnation }) => [incarnation, this.#upSinceMs.get(incarnation) ?? nowMs]),
+    )
   }
 
   /** Returns the changes to propose now. The coordinator calls this on each tick. */
@@ -117,8 +140,7 @@ export class CoordinatorTasks {
     const members = topology === this.#lastPrunedTopology ? [] : removableMembers(topology)
     if (members.length > 0) changes.push({ kind: 'SilentRemoved', members })
     else this.#lastPrunedTopology = topology
-    const startOverChange = isClusterStopping ? undefined : this.#startOverChange(topology, nowMs)
-    if (startOverChange !== undefined) changes.push(startOverChange)
+    if (!isClusterStopping) changes.push(...this.#startOverChanges(topology, nowMs))
     const isAlive = (nodeId: string, incarnation: string): boolean =>
       // A silent node gets no new replicas, because copying would stall although another node could take them (R68).
       this.#liveness.verdict(nodeId, incarnation) === 'alive' && !this.#contacts.isHung(nodeId)
@@ -148,9 +170,14 @@ export class CoordinatorTasks {
     })
   }
 
-  #startOverChange(topology: Topology, nowMs: number): TopologyChange | undefined {
+  #startOverChanges(topology: Topology, nowMs: number): TopologyChange[] {
     this.#positions.dropDeparted(topology)
-    if (this.#options.onMajorityLoss === 'block' || topology === this.#lastValidTopology) return undefined
+    if (this.#options.onMajorityLoss === 'block' || topology === this.#lastValidTopology) return []
+    // The first node of a restart may run alone for long. That must not use up the waits for the other nodes' snapshots.
+    if (this.#options.snapshots !== undefined && this.#contacts.hasMajority?.() === false) {
+      this.#invalidSinceMs.clear()
+      return []
+    }
     const partitions: StartOver[] = []
     const invalidPartitions = new Set<number>()
     const primaryCounts = new Array<number>(topology.nodes.length).fill(0)
@@ -196,7 +223,11 @@ export class CoordinatorTasks {
     for (const p of this.#invalidSinceMs.keys()) if (!invalidPartitions.has(p)) this.#invalidSinceMs.delete(p)
     if (invalidPartitions.size === 0) this.#lastValidTopology = topology
     if (needsSurvey && this.#survey !== 'running') void this.#surveyCopies(topology, nowMs)
-    return partitions.length === 0 ? undefined : { kind: 'Recovered', partitions }
+    const withoutSurvivor = partitions.flatMap(({ partition, from }) => (from === undefined ? [] : partition))
+    const waits = this.#lateNodes.changes(topology, withoutSurvivor)
+    const waiting = new Set(waits.flatMap((wait) => wait.partitions))
+    const due = partitions.filter(({ partition }) => !waiting.has(partition))
+    return due.length === 0 ? waits : [...waits, { kind: 'Recovered', partitions: due }]
   }
 
   /**
@@ -218,7 +249,7 @@ export class CoordinatorTasks {
     if (typeof survey !== 'object' || survey.nodes !== nodes || survey.begunMs < sinceMs) return false
     return (
       nowMs - survey.endedMs < SURVEY_VALID_MS &&
-      (survey.isComplete || nowMs - sinceMs >= MEMBER_RETURN_WAIT_MS)
+      (survey.isComplete || (nowMs - sinceMs >= MEMBER_RETURN_WAIT_MS && !survey.lacksNewcomer))
     )
   }
 
@@ -232,7 +263,13 @@ export class CoordinatorTasks {
         (isUp(state) && !missing.includes(nodeId)) ||
         this.#liveness.isProvenDead(nodeId, incarnation),
     )
-    this.#survey = { nodes, begunMs, endedMs: this.#clock.monotonicMs(), isComplete }
+    const endedMs = this.#clock.monotonicMs()
+    const lacksNewcomer = nodes.some(
+      ({ nodeId, incarnation }) =>
+        missing.includes(nodeId) &&
+        endedMs - (this.#upSinceMs.get(incarnation) ?? Number.NEGATIVE_INFINITY) < MEMBER_RETURN_WAIT_MS,
+    )
+    this.#survey = { nodes, begunMs, endedMs, isComplete, lacksNewcomer }
     this.#checkedMs = Number.NEGATIVE_INFINITY
   }
 }

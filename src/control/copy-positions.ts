@@ -17,9 +17,16 @@ import * as is from '../kernel/shapes.ts'
 import type { LogEnd } from '../replication/state/replicas/log-end.ts'
 import type { StoppedProcess } from '../replication/state/replicas/spare-copies.ts'
 import { isAbandoned } from '../topology/abandoned-ranges.ts'
-import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
+import { isReferenced } from '../topology/apply-nodes.ts'
+import {
+  isUp,
+  type NodeIndex,
+  type NodeRecord,
+  type PartitionRecord,
+  type Topology,
+} from '../topology/topology.ts'
 import type { LoadedPosition } from '../wire/peers/control-frames.ts'
-import { isLogComplete } from './complete-logs.ts'
+import { unsavedPrimaries } from './complete-logs.ts'
 import type { NodeCalls, Topic } from './node-calls.ts'
 
 interface CopiesRequest {
@@ -168,6 +175,30 @@ export class CopyPositions {
     return holders
   }
 
+  /** The primaries of a partition that, by the last survey, have left no copy in an orderly stop (R177). */
+  unsavedPrimaries(topology: Topology, record: PartitionRecord, partition: number): NodeIndex[] {
+    const { recoveredAt } = record
+    const savers = [...this.#surveyedCopies.values()].flatMap(({ ends }) => {
+      const { epoch = 0, stoppedBy } = ends.get(partition) ?? {}
+      // A copy from before the last start-over lacks the record that cleared the partition. It counts only if that
+      // start-over had nothing to clear.
+      const counts = epoch >= recoveredAt || stoppedBy?.resumedAt === recoveredAt
+      return stoppedBy !== undefined && counts ? stoppedBy.incarnation : []
+    })
+    return unsavedPrimaries(topology, record, savers)
+  }
+
+  /** Whether the last survey shows an orderly stop, and no crash of an ended process that is still named as a replica. */
+  showsOrderlyStop({ nodes, partitions }: Topology): boolean {
+    const savers = new Set<string>()
+    for (const { ends } of this.#surveyedCopies.values())
+      for (const { stoppedBy } of ends.values())
+        if (stoppedBy !== undefined) savers.add(stoppedBy.incarnation)
+    const hasCrashed = ({ state, incarnation }: NodeRecord, node: NodeIndex): boolean =>
+      state === 'gone' && !savers.has(incarnation) && isReferenced(partitions, node)
+    return savers.size > 0 && !nodes.some(hasCrashed)
+  }
+
   /**
    * How long to wait for nodes that have not sent their positions, counted from when the positions were first needed.
    * It is 0 if all have sent them.
@@ -205,20 +236,12 @@ export class CopyPositions {
     topology: Topology,
     surveyed: ReadonlyMap<string, NodeCopies>,
   ): Promise<string[]> {
-    const copiesOfNodes = [...surveyed.values()]
     const everyNode = topology.nodes.map((_, index) => index)
-    const completeHolders = topology.partitions.map(({ recoveredAt }, partition) => {
-      const savers = copiesOfNodes.flatMap(({ ends }) => {
-        const { epoch = 0, stoppedBy } = ends.get(partition) ?? {}
-        // A copy from before the last start-over lacks the record that cleared the partition. It counts only if that
-        // start-over had nothing to clear.
-        const counts = epoch >= recoveredAt || stoppedBy?.resumedAt === recoveredAt
-        return stoppedBy !== undefined && counts ? stoppedBy.incarnation : []
-      })
-      return isLogComplete(topology, partition, savers)
+    const completeHolders = topology.partitions.map((record, partition) =>
+      this.unsavedPrimaries(topology, record, partition).length === 0
         ? this.newestHolders(topology, partition, everyNode)
-        : []
-    })
+        : [],
+    )
     const missing: string[] = []
     const notify = async ({ nodeId }: NodeRecord, index: NodeIndex): Promise<void> => {
       const copies = topology.partitions.flatMap(({ partitionEpoch }, partition) => {

@@ -6,9 +6,12 @@
  * instead of restarting without their data. Once a partition restarts, with or without the snapshot, it is removed from
  * the list, so that it never waits for an outdated snapshot. The node's next process inherits the list, because that
  * process may fail before the partitions are served again.
+ *
+ * After a stop of all nodes, the coordinator also lists partitions for a node that has not returned yet (R179).
  */
 
 import type { TopologyChange } from './changes.ts'
+import { isSupported } from './feature-levels/features.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import { isUp, type NodeRecord, type Topology } from './topology.ts'
 import { lacksValidSet } from './validity.ts'
@@ -32,8 +35,13 @@ export function applyToKept(topology: Topology, change: KeptChange): ChangeOutco
   })
   if (change.kind === 'WaitEnded')
     return node.state === 'failed' && kept.length > 0 ? listing([]) : refuse(`nothing waits for ${nodeId}`)
-  if (!isUp(node.state)) return refuse(`${nodeId} does not serve`)
-  const all = new Set([...kept, ...change.partitions.filter((one) => one < topology.partitions.length)])
+  const isLate = !isUp(node.state)
+  if (isLate && !isSupported(topology, 'keepAfterLoss')) return refuse(`${nodeId} does not serve`)
+  const added = change.partitions.filter((partition) => {
+    const record = topology.partitions[partition]
+    return record !== undefined && (!isLate || lacksValidSet(topology, record))
+  })
+  const all = new Set([...kept, ...added])
   if (all.size === kept.length) return refuse(`${nodeId} keeps these partitions already`)
   return listing([...all].sort((a, b) => a - b))
 }

@@ -3,6 +3,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { NodeOptions } from '../../../src/control/node-options.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { KEPT_WAIT_MS } from '../../../src/topology/kept-partitions.ts'
 import { unhealed } from '../harness/healing.ts'
 import { partitionOfKey } from '../harness/partition-history.ts'
 
@@ -46,6 +47,9 @@ async function filled(node: Partial<NodeOptions> = {}) {
     crash(nodes: readonly TestNode[] = running()): void {
       for (const one of nodes) cluster.killNode(one)
     },
+    startWithout(absent: TestNode): void {
+      for (const one of cluster.nodes) if (one !== absent) cluster.startNode(one)
+    },
     async startAll(): Promise<void> {
       for (const one of cluster.nodes) if (one.core === undefined) cluster.startNode(one)
       await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
@@ -81,6 +85,15 @@ describe('after a crash', () => {
       }
     },
   )
+
+  it('of all nodes, the partitions serve again without a node that stays away', async () => {
+    const own = await filled()
+    await own.stop()
+    await own.startAll()
+    own.crash()
+    own.startWithout(own.nodes[0])
+    expect(await own.read()).toEqual([all(undefined), all('old')])
+  })
 
   it('of two nodes, the third keeps only the partitions that it led', async () => {
     const own = await filled()
@@ -125,12 +138,34 @@ describe('after an orderly stop', () => {
     expect(await own.read()).toEqual([all('old'), all('old')])
   })
 
-  it('of all nodes, the partitions that a missing node has led are emptied', async () => {
+  it.each([
+    ['at once', 0],
+    ['at once', 2],
+    ['in turn', 0],
+    ['in turn', 1],
+    ['in turn', 2],
+  ] as const)(
+    'of all nodes %s, all entries are there if node %i starts a minute late',
+    async (order, late) => {
+      const own = await filled()
+      if (order === 'at once') await own.stop()
+      else for (const node of own.nodes) await own.stop([node])
+      own.startWithout(own.nodes[late])
+      await own.cluster.time.advance(60_000)
+      await own.startAll()
+      expect([await own.read(), own.events()]).toEqual([[all('old'), all('old')], []])
+    },
+  )
+
+  it('of all nodes, the partitions that a missing node has led are emptied when the wait for it ends', async () => {
     const own = await filled()
-    const [absent, ...others] = own.nodes
+    const [absent] = own.nodes
     const expected = own.byPrimary(absent, undefined, 'old')
     await own.stop()
-    for (const node of others) own.cluster.startNode(node)
+    own.startWithout(absent)
+    await own.cluster.time.advance(KEPT_WAIT_MS)
+    expect(own.events()).toEqual([])
+    await own.cluster.time.advance(30_000)
     const [values, kept] = await own.read()
     // The restart may name the missing node primary of further partitions, which are then emptied too.
     expect(values?.filter((_, i) => expected[i] === undefined)).not.toContain('old')
