@@ -42,7 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Upgrade tests build earlier releases from the history.
+          # Upgrade tests build the previous release from the history.
           fetch-depth: 0
       # Some tests mount small disks and create network namespaces, which needs root.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run "$SUITE"

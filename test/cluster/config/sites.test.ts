@@ -15,7 +15,8 @@ const configWith = (region: string) =>
 it('the configuration check suggests "site add" if a region has the sites option but no site is linked yet', async () => {
   const config = configWith('{ sites: { source: eu } }')
   expect(config.regions[1]?.sites).toEqual({ mode: 'copy', source: 'eu', onGap: 'clear' })
-  const cluster = await createTestCluster({ nodes: 1, regions: config.regions })
+  const regions = config.regions.map(({ hasDefaultMinInSync: _, ...region }) => region)
+  const cluster = await createTestCluster({ nodes: 1, regions })
   onTestFinished(() => cluster.close())
   const found = differences(config, cluster.nodes[0]?.core?.control.topology as Topology)
   expect(found.map(({ text }) => text).join()).toContain(

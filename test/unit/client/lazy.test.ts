@@ -143,7 +143,7 @@ describe('a client that connects in the background', () => {
       const { cache, time } = openLazyBench()
       const ended = call(cache).catch((error: unknown) => error)
       await time.advance(100)
-      await cache.close()
+      await cache.close({ timeout: 0 })
       expect(await ended, what).toMatchObject({ code: 'CLOSED' })
     }
     const { cache, time } = openLazyBench()

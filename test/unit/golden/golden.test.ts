@@ -36,6 +36,7 @@ import { nearSamples } from './near-samples.ts'
 import { orderSamples } from './order-samples.ts'
 import { partitionChangeSamples } from './partition-change-samples.ts'
 import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
+import { readPointSamples } from './read-point-samples.ts'
 import { recordSamples } from './record-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
 import { searchSamples } from './search-samples.ts'
@@ -86,6 +87,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'snapshots-6.txt': () => snapshotSamples(6),
   'snapshots-7.txt': () => snapshotSamples(7),
   'ttls.txt': ttlSamples,
+  'read-points.txt': readPointSamples,
 }
 
 /** The stored samples that the current code writes differently, by file and name. The older form must stay readable. */
@@ -135,6 +137,7 @@ describe('the golden files', () => {
     ...bodies('rewrites.txt'),
     ...bodies('updates.txt'),
     ...bodies('searches.txt'),
+    ...bodies('read-points.txt').filter(([name]) => name.endsWith('stamps')),
     ...bodies('stores.txt'),
     ...bodies('tables.txt'),
     ...bodies('order.txt'),
