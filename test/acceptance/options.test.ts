@@ -108,7 +108,7 @@ const STEPS: Calls = {
 }
 const BATCHED: Calls = {
   ...STEPS,
-  ...callsWithArgument('k', 'delete', 'evict', 'touch', 'getAndDelete'),
+  ...callsWithArgument('k', 'delete', 'touch', 'getAndDelete'),
   expire: [['k', '1m']],
 }
 const PARTITIONED: Calls = {
@@ -123,7 +123,7 @@ const PARTITIONED: Calls = {
 }
 const CALLS: Calls = {
   ...PARTITIONED,
-  ...callsWithArgument('k', 'invalidateTags', 'watch'),
+  ...callsWithArgument('k', 'evict', 'invalidateTags', 'watch'),
   ...callsWithoutArguments('clear', 'reencrypt', 'removeOldVersions'),
   getOrSetMany: [[['k'], () => [1]]],
   publish: [['news', 1]],

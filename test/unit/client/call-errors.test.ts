@@ -56,7 +56,7 @@ describe('the method name and stack trace of an error', () => {
         expect(error).toMatchObject(expected)
         expect(leadsToCaller(error, name)).toBe(true)
       }
-      await cache.close()
+      await cache.close({ timeout: 0 })
       const closed = await failure(call(cache))
       expect(closed).toMatchObject({ code: 'CLOSED', ...expected })
       expect(leadsToCaller(closed, name)).toBe(true)
