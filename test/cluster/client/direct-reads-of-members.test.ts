@@ -73,7 +73,11 @@ describe('a client in the same process as a cluster node', () => {
     const op = new Operation()
     op.opcode = Opcode.get
     op.keyEnd = key.length
-    const { partitionEpoch } = bench.replica(0, key)
+    const replica = bench.replica(0, key)
+    // A direct read needs the primary's lease, which a cluster that has just started does not have yet.
+    const reads = bench.node(0).core?.dataPlane?.replicator.reads
+    await bench.cluster.waitFor(() => reads?.hasLease(replica) === true)
+    const { partitionEpoch } = replica
     const answers = [partitionEpoch, partitionEpoch + 1].map((epoch) => {
       op.partitionEpoch = epoch
       return node.read(op, Buffer.from(key), bench.node(0).host.monotonicMs()) !== undefined

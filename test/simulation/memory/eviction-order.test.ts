@@ -166,7 +166,8 @@ describe('incremental snapshots', () => {
   const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
 
   async function startWith(keys: readonly string[]): Promise<ScriptedCluster> {
-    const regions = [{ name: 'default', maxEntries: keys.length + 1 }]
+    // Without a snapshot on stop, a restart counts as a crash, after which the entries would be removed.
+    const regions = [{ name: 'default', maxEntries: keys.length + 1, keepAfterLoss: true }]
     const cluster = await ScriptedCluster.start({ nodes: 1, regions, node: { partitionCount: 1, snapshots } })
     await cluster.fill(keys, 1)
     await cluster.time.advance(2000)

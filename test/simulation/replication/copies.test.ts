@@ -231,7 +231,9 @@ describe('soon after all nodes have started from their snapshots', () => {
    * Restarts all nodes from their snapshots. Returns when the primaries serve but have not yet begun to copy their
    * partitions to the other nodes.
    */
-  async function restartAll(partitionCount: number, regions = KEEPING) {
+  async function restartAll(partitionCount: number, keepAfterLoss = true) {
+    // The tests write while the primary has the only copy that is in sync.
+    const regions = [{ keepAfterLoss, minInSync: 1 }]
     cluster = await ScriptedCluster.start({ regions, node: { partitionCount, snapshots: SNAPSHOTS } })
     await cluster.fill(keys, 'old', { durability: 'all' })
     await cluster.stopAll()
@@ -243,7 +245,7 @@ describe('soon after all nodes have started from their snapshots', () => {
   }
 
   it('an orderly stop saves the writes and the deletes', async () => {
-    const release = await restartAll(6, [])
+    const release = await restartAll(6, false)
     await cluster.fill(keys.slice(0, 100), 'new')
     await cluster.run(cluster.cache.mdelete(keys.slice(100, 200)))
     const before = await cluster.read(keys)
