@@ -66,7 +66,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
       await cluster.run(
         cluster.node(0).core?.admin.propose([
           { kind: 'GroupCreated', group },
-          { kind: 'RegionCreated', region: { ...region, name: 'single', group: 'single' } },
+          { kind: 'RegionCreated', region: { ...region, name: 'single', group: 'single', minInSync: 1 } },
         ]) ?? Promise.resolve(),
       )
       await cluster.time.advance(2000)

@@ -106,9 +106,9 @@ const REPLY = {
   region: {},
   regions: [{ name: NAME }],
   progress: {},
-  result: '{}',
+  result: '{"refused":0}',
   jobs: [{ definition: JOB }],
-  runs: [{ manual: true }],
+  runs: [{ manual: true, outcome: 'done' }],
 }
 const service = loadAdminService()
 
