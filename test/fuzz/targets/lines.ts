@@ -53,7 +53,9 @@ export const exportedLines: Target = target({
     if (line.kind !== 'entry') return line
     const { codec, bytes } = line.value
     const value = new RawValue(codec, new Uint8Array(bytes))
-    return { ...line, value, region: line.region ?? 'default' }
+    // An export gives every expiry as a point in time, also if the line that was read gave it as a time to live.
+    const { hasTtl: _, ...entry } = line
+    return { ...entry, value, region: line.region ?? 'default' }
   },
   write: (line) => (line.kind === 'entry' ? bytesOfText(textOf(line)) : undefined),
 })
