@@ -3,6 +3,7 @@
  * incarnation.
  */
 
+import { ReadCode } from '../../../src/wire/operations.ts'
 import { ClusterBench, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { Schedule } from './schedule.ts'
 
@@ -24,10 +25,11 @@ export const PROCESS_SCHEDULES: readonly Schedule[] = [
         bench.cluster.killNode(node)
         bench.cluster.startNode(node)
         // Read while the topology still lists the node's previous process, because the voters have not yet agreed that
-        // it has ended.
+        // it has ended. A default read would also be held back by the missing lease, so read from any replica.
         const client = await bench.client(0)
         for (let i = 0; i < 50; i++) {
-          if (shown(await bench.run(client.get(key))) === 'absent') return 'an acknowledged write is gone'
+          const found = shown(await bench.run(client.get(key, ReadCode.replica << 2)))
+          if (found === 'absent') return 'an acknowledged write is gone'
           await bench.cluster.time.advance(10)
         }
         return undefined
