@@ -127,7 +127,8 @@ describe('gRPC calls on entries', () => {
     const entry = { region: 'other', key: 'k' }
     const { version: old } = await a.call('Set', { ...entry, value: text('1'), ttlMs: 600_000 })
     expect(await b.call('Touch', entry)).toEqual({ found: true })
-    expect(await cache.region('other').ttl('k')).toBeGreaterThan(600_000)
+    // Touch restarts the entry's own time to live, and not the longer one of the region.
+    expect(await cache.region('other').ttl('k')).toBeLessThanOrEqual(600_000)
     const { version } = await a.call('Set', { ...entry, value: text('2') })
     for (const read of ['READ_MAJORITY', 'READ_LINEARIZABLE'])
       expect((await c.call('Get', { ...entry, read })).entry.version).toEqual(version)
