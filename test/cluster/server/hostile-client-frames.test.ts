@@ -152,7 +152,7 @@ describe('a node that is sent hostile frames', () => {
       expect(core.diverged).toBe(0)
       expect(core.dataPlane?.replicator.largeValuesIn.heldBytes).toBe(0)
     }
-    expectEqualCopies(cluster)
+    await expectEqualCopies(cluster)
     honest.close()
     for (let i = 0; i < PARTITIONS; i++) clear(cluster, i)
     // Drop and recreate the write-behind region, because that is the only way to remove its unflushed writes here.
@@ -173,8 +173,12 @@ describe('a node that is sent hostile frames', () => {
 })
 
 /** Asserts that all copies of each partition have the same sequence number and the same data. */
-function expectEqualCopies(cluster: TestCluster): void {
+async function expectEqualCopies(cluster: TestCluster): Promise<void> {
   for (let partition = 0; partition < PARTITIONS; partition++) {
+    // Entries still expire, and the record of an expiry takes a few milliseconds to reach all followers.
+    const sequences = () =>
+      new Set(cluster.nodes.map(({ core }) => core?.dataPlane?.replicator.replica(partition)?.lastSequence))
+    for (let ms = 0; ms < 10 && sequences().size > 1; ms++) await cluster.time.advance(1)
     const copies = cluster.nodes.map(({ core }) => {
       const replica = core?.dataPlane?.replicator.replica(partition)
       return {
